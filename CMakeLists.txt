@@ -112,7 +112,7 @@ foreach(component
     control/state control/records node/endpoints node/daemons control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp
     control/nodes node/relay node/supervisor control/placement control/controller
-    control/api control/sim
+    control/admin control/api control/sim
     cli)
   add_subdirectory(src/${component})
 endforeach()

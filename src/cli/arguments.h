@@ -47,12 +47,6 @@ inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std:
 
 inline CLI::App& admin_group(CommandLine& line) { return *line.app.get_subcommand("admin"); }
 
-// Opens the cluster, and calls command(cluster, options).
-Status with_open_cluster(auto command, const auto& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  return command(cluster, options);
-}
-
 inline void add_stop_mode_option(CLI::App* command, node::StopMode& mode) {
   command
       ->add_option_function<std::string>(
@@ -96,9 +90,16 @@ inline CLI::Option* not_empty(CLI::Option* option) {
       [](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
 }
 
+// Returns the variable of each command's --project.
+inline std::map<const CLI::App*, std::string*>& project_options() {
+  static std::map<const CLI::App*, std::string*> variables;
+  return variables;
+}
+
 // Adds --project, which is how every command selects its project. Without it, `project` is $HELIUM_PROJECT, or else
 // empty. `positional` is the name of an argument that means the same.
 inline CLI::Option* add_project_option(CLI::App* command, std::string& project, const std::string& positional = "") {
+  project_options()[command] = &project;
   if (const char* variable = std::getenv("HELIUM_PROJECT")) project = variable;
   return not_empty(
       command->add_option("--project,--tenant-id" + (positional.empty() ? "" : "," + positional), project,

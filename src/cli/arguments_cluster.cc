@@ -3,6 +3,7 @@
 #include "cli/commands/systemd.h"
 #include "cli/settings/config_commands.h"
 #include "node/daemons/daemons.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 
@@ -154,8 +155,8 @@ void add_pageserver_commands(CommandLine& line) {
   static std::optional<uint64_t> id;
   CLI::App* group =
       add_group(admin_group(line), "pageserver", "Manage the pageservers, which store the pages of all branches.");
-  const auto add = [&](const char* name, const char* description, const Action& action) {
-    return add_command(*group, name, description)->callback([&line, action] { line.action = action; });
+  const auto add = [&](const char* name, const char* description, const auto& action) {
+    return add_action(line, *group, name, description, action);
   };
   const auto with_id = [](CLI::App* command) {
     command->add_option("id", id, "ID of the pageserver. Default: all pageservers.");
@@ -197,7 +198,7 @@ void add_pageserver_commands(CommandLine& line) {
   command = add("drain",
                 "Move all tenants of a pageserver to other pageservers. The pageserver does not need to be "
                 "running.",
-                [] { return drain_pageserver(*id, to); });
+                HELIUM_ADMIN_ACTION(drain_pageserver, *id, to));
   command->add_option("id", id, "ID of the pageserver.")->required();
   command->add_option("--to", to,
                       "ID of the pageserver to move the tenants to. Default: for each tenant, the "
@@ -207,7 +208,7 @@ void add_pageserver_commands(CommandLine& line) {
                         "Move a tenant to another pageserver. Its endpoints keep running.");
   add_project_option(command, tenant_id, "tenant_id");
   command->add_option("--to", to, "ID of the pageserver to move the tenant to.")->required();
-  command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(migrate_tenant, tenant_id, *to));
 }
 
 void add_broker_commands(CommandLine& line) {

@@ -5,6 +5,7 @@
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "node/daemons/daemons.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 
@@ -22,7 +23,7 @@ void add_temp_limit(CLI::App* command, std::string& size) {
                       "for a new endpoint, uses the limit of 'helium init --temp-limit'.");
 }
 
-void add_units(CLI::App* command, UnitOptions& units) {
+void add_units(CLI::App* command, admin::UnitOptions& units) {
   command->add_option(
       "--min-cu", units.min,
       "Guaranteed size in compute units of one core and 4 GB, from 0.25 to 1024. It reserves resources only "
@@ -41,22 +42,6 @@ void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
       ->allow_extra_args(false);
 }
 
-// The names of endpoints are unique in the cluster, so a project only restricts them. An empty name means all
-// endpoints.
-Status check_endpoint_is_in(const std::string& project, const std::string& name) {
-  if (project.empty()) return {};
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, project));
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
-  if (name.empty() && cluster.config.tenants.size() > 1) {
-    return fail(ErrorCode::kInvalid, fmt::format("--all covers all projects, but project '{}' is selected", project),
-                "Name an endpoint, or leave out --project and unset HELIUM_PROJECT.");
-  }
-  if (!endpoint || endpoint->tenant == tenant->id) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' does not belong to project '{}'", name, project),
-              fmt::format("If you mean it, pass --project {}.", to_string(endpoint->tenant)));
-}
-
 }  // namespace
 
 void add_endpoint_commands(CommandLine& line) {
@@ -65,7 +50,7 @@ void add_endpoint_commands(CommandLine& line) {
                               "branch.");
   static std::string name;
 
-  static EndpointCreateOptions create;
+  static admin::EndpointCreateOptions create;
   CLI::App* command = add_command(*group, "create", "Create an endpoint on a branch, without starting it.");
   command->add_option("name", create.name, "Name of the new endpoint.")->required();
   command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")
@@ -100,9 +85,9 @@ void add_endpoint_commands(CommandLine& line) {
   add_cache_size(command, create.cache_size);
   add_temp_limit(command, create.temp_limit);
   add_units(command, create.units);
-  command->callback([&line] { line.action = [] { return with_open_cluster(create_endpoint, create); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(create_endpoint, create));
 
-  static EndpointSetOptions set;
+  static admin::EndpointSetOptions set;
   command = add_command(*group, "set",
                         "Change an endpoint's settings or ports. The changes take effect when the "
                         "endpoint next starts.");
@@ -123,7 +108,7 @@ void add_endpoint_commands(CommandLine& line) {
   add_cache_size(command, set.cache_size);
   add_temp_limit(command, set.temp_limit);
   add_units(command, set.units);
-  command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(set_endpoint, set));
 
   static bool all = false;
   command = add_command(*group, "start", "Start an endpoint, and wait until it accepts connections.");
@@ -152,12 +137,15 @@ void add_endpoint_commands(CommandLine& line) {
   static bool timing = false;
   command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")
       ->excludes(all_flag);
-  command->callback([&line] {
+  const auto start = [](const ApiClient& api) -> Status {
+    if (all) return HELIUM_CALL(api, start_all_endpoints);
+    if (!timing) return HELIUM_CALL(api, start_endpoint, name, take_over, cache_options);
+    if (api.is_remote())
+      return fail(ErrorCode::kInvalid, "--timing reads the endpoint's logs, so it works only on the server");
+    return start_endpoint_with_timing(name, take_over, cache_options);
+  };
+  set_action(line, command, {start}, [] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
-    line.action = [] {
-      return all ? start_all_endpoints()
-                 : (timing ? start_endpoint_with_timing : start_endpoint)(name, take_over, cache_options);
-    };
   });
 
   static node::StopMode mode = node::StopMode::kFast;
@@ -167,7 +155,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("name", name, "Name of the endpoint.")->required();
   add_stop_mode_option(command, mode);
   add_cache_flags(command);
-  command->callback([&line] { line.action = [] { return restart_endpoint(name, mode, cache_options); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(restart_endpoint, name, mode, cache_options));
 
   static bool destroy = false;
   command = add_command(*group, "stop", "Stop an endpoint.");
@@ -176,7 +164,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_flag("--destroy", destroy,
                     "Also delete the endpoint and its local files. The branch and its data are "
                     "kept.");
-  command->callback([&line] { line.action = [] { return stop_endpoint(name, mode, destroy); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(stop_endpoint, name, mode, destroy));
 
   static std::string node;
   command = add_command(*group, "move",
@@ -184,17 +172,17 @@ void add_endpoint_commands(CommandLine& line) {
                         "for that. Its unlogged tables are emptied.");
   command->add_option("name", name, "Name of the endpoint.")->required();
   command->add_option("node", node, "Name of a node with the role compute.")->required();
-  command->callback([&line] { line.action = [] { return move_endpoint_to_node(name, node); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(move_endpoint_to_node, name, node));
 
   static std::string tenant_id;
   static bool as_json = false;
   command = add_command(*group, "list", "List endpoints.");
   command->add_flag("--json", as_json, "Print the output as JSON.");
-  command->callback([&line] { line.action = [] { return list_endpoints(tenant_id, as_json); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(list_endpoints, tenant_id, as_json));
   command = add_command(*group, "status", "Show an endpoint's state, WAL positions, cache usage and backpressure.");
   command->add_option("name", name, "Name of the endpoint.")->required();
   command->add_flag("--json", as_json, "Print the output as JSON.");
-  command->callback([&line] { line.action = [] { return endpoint_status(name, as_json); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(endpoint_status, name, as_json));
 
   for (const char* each : {"set", "start", "restart", "stop", "move", "list", "status"}) {
     add_project_option(group->get_subcommand(each), tenant_id)
@@ -203,7 +191,10 @@ void add_endpoint_commands(CommandLine& line) {
   group->callback([&line, group] {  // This runs after the subcommand's callback.
     if (group->got_subcommand("create") || group->got_subcommand("list")) return;
     line.action = [action = line.action]() -> Status {
-      HELIUM_TRY(check_endpoint_is_in(tenant_id, name.empty() ? set.name : name));
+      HELIUM_ASSIGN(const ApiClient api, connect_to_selected_context());
+      if (tenant_id.empty() && api.is_remote()) tenant_id = api.default_project();
+      if (!tenant_id.empty())
+        HELIUM_TRY(HELIUM_CALL(api, check_endpoint_is_in, tenant_id, name.empty() ? set.name : name));
       return action();
     };
   });

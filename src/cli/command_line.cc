@@ -7,7 +7,6 @@
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
 #include "cli/commands/backup.h"
-#include "cli/nodes/leader_commands.h"
 #include "cli/nodes/local_node.h"
 #include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
@@ -16,7 +15,7 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/webhooks/events.h"
 #include "control/state/suggest.h"
-#include "node/daemons/leader/remote_command.h"
+#include "control/admin/dispatch.h"
 
 namespace helium::cli {
 namespace {
@@ -227,8 +226,7 @@ int run(int argc, char** argv) {
   line.app.set_help_flag("-h,--help,--help-all", "Print an overview, or with --help-all this text, and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
-  const bool is_forwarded = argc > 1 && std::string_view(argv[1]) == node::kForwardedCommandFlag;
-  std::vector<std::string> arguments = expand_remote_shortcut({argv + (is_forwarded ? 2 : 1), argv + argc});
+  std::vector<std::string> arguments = expand_remote_shortcut({argv + 1, argv + argc});
   const std::vector<Declaration> omitted = declare_commands(line, arguments.empty() ? "--help" : arguments[0]);
   expand_admin_shortcut(line, arguments);
   split_off_psql_arguments(line.app, arguments);
@@ -240,22 +238,11 @@ int run(int argc, char** argv) {
     }
     return report_usage(line.app, error, arguments);
   }
-  Status status = check_command_supports_context(line.app);
-  try {
-    if (status) status = check_command_runs_here(line.app);
-    if (status) {
-      const Result<std::optional<int>> remote = run_on_leader_if_needed(line.app, arguments, is_forwarded);
-      if (remote && *remote) return **remote;
-      status = remote ? line.action() : fail(remote.error());
-    }
-  } catch (const std::filesystem::filesystem_error& error) {
-    status =
-        fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
-  } catch (const nlohmann::json::exception&) {
-    // The exception's text is not shown, because a hostile agent can choose parts of it.
-    status = fail(ErrorCode::kCorrupt, "a daemon or an endpoint has sent a response with an unexpected format",
-                  "Check that it runs the same release as this command, and restart it.");
-  }
+  const Status status = admin::catch_command_errors([&]() -> Status {
+    HELIUM_TRY(check_command_supports_context(line.app));
+    HELIUM_TRY(check_command_runs_here(line.app));
+    return line.action();
+  });
   // A command that has failed may have changed the state too. Its own error is the one to report.
   const Status uploaded = upload_state_without_daemon();
   if (status) warn_if_not_uploaded(uploaded);

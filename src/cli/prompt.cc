@@ -8,11 +8,11 @@
 #include "common/base/output.h"
 
 namespace helium::cli {
-namespace {
 
-bool is_deletion_confirmed = false;
-
-}  // namespace
+admin::Confirmation& confirmation() {
+  static admin::Confirmation given;
+  return given;
+}
 
 std::optional<std::string> read_input_line(const std::string& prompt) {
   print_to(stderr, "{} ", prompt);
@@ -28,13 +28,15 @@ bool confirm(const std::string& question) {
 }
 
 void add_deletion_flag(CLI::App* command) {
-  command->add_flag("-y,--yes", is_deletion_confirmed, "Do not ask before a permanent deletion.");
+  command->add_flag("-y,--yes", confirmation().of_anything, "Do not ask before a permanent deletion.");
 }
 
-Status confirm_permanent_deletion(const std::string& object) {
-  if (is_deletion_confirmed) return {};
+Status confirm_permanent_deletion(const std::string& object, const std::string& effects) {
+  if (confirmation().of_anything) return {};
   if (!is_interactive())
-    return fail(ErrorCode::kInvalid, "this would permanently delete " + object, "Pass --yes to confirm that.");
+    return fail(ErrorCode::kInvalid, std::string(admin::kUnconfirmedDeletion) + object,
+                "Pass --yes to confirm that." + (effects.empty() ? "" : " " + effects));
+  if (!effects.empty()) print_progress("{}", effects);
   if (confirm(fmt::format("Permanently delete {}? You cannot undo this.", object))) return {};
   return fail(ErrorCode::kCanceled, "the command was canceled, and nothing was deleted");
 }

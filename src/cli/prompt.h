@@ -5,6 +5,7 @@
 #include <string>
 
 #include "common/base/result.h"
+#include "control/admin/protocol.h"
 
 namespace CLI {
 class App;
@@ -23,6 +24,8 @@ bool confirm(const std::string& question);
 void add_deletion_flag(CLI::App* command);
 // Asks unless --yes was given. `object` is a text such as "branch 'dev' of project 'shop'".
 // Errors: kCanceled if the user declines, and kInvalid if there is no terminal.
-Status confirm_permanent_deletion(const std::string& object);
+Status confirm_permanent_deletion(const std::string& object, const std::string& effects = "");
+// Returns what the user has confirmed so far.
+admin::Confirmation& confirmation();
 
 }  // namespace helium::cli

@@ -1,4 +1,4 @@
-// Implements `helium auth`: enable, rotate, status, password, token and revoke.
+// Declares `helium auth`, and implements enable, status and password.
 
 #include <nlohmann/json.hpp>
 #include <thread>
@@ -6,7 +6,7 @@
 #include "cli/arguments.h"
 #include "cli/auth_probe.h"
 #include "cli/nodes/local_node.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/auth/identity.h"
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
@@ -19,6 +19,7 @@
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/leader/etcd_trust.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
@@ -72,38 +73,6 @@ Status enable_auth(bool pgpass) {
   return was_running ? start_cluster(true) : Status();
 }
 
-// Each step begins only when all nodes have applied the one before. No node ever gets a token that it cannot verify.
-Status rotate_keys() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  constexpr Timeout kStepTimeout = std::chrono::seconds(30);
-  HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, "the signing key"));
-  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  const auto run_step = [&](auto step, auto... arguments) {
-    Result<auth::Keyring> keys = state::open_keys(cluster);
-    if (keys) keys->after_write = hit_cli_failpoint;
-    return keys ? ((*keys).*step)(arguments...) : fail(keys.error());
-  };
-  HELIUM_ASSIGN(const auth::SecretKey key, run_step(&auth::Keyring::add_signing_key));
-  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  // Each other node passes the key on to its endpoints once a second.
-  if (cluster.config.has_network()) std::this_thread::sleep_for(std::chrono::seconds(2));
-  print_line("All nodes accept the new key.");
-  HELIUM_TRY(run_step(&auth::Keyring::use_signing_key, key));
-  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  HELIUM_TRY(control::renew_all_compute_tokens(cluster));
-  print_line("All processes now have tokens signed with the new key.");
-  std::this_thread::sleep_for(std::chrono::seconds(1));
-  HELIUM_TRY(run_step(&auth::Keyring::end_rotation));
-  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
-  // This step is last, because the restart of etcd can end this node's leadership.
-  HELIUM_ASSIGN(const bool has_new_ca, node::replace_exposed_etcd_ca(cluster));
-  if (has_new_ca)
-    print_line("A removed node had the key of etcd's CA, so that CA was replaced too. The API pauses for some seconds "
-               "while etcd restarts.");
-  return {};
-}
-
 Status show_auth(bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   std::vector<std::string> key_ids, replicas;
@@ -131,7 +100,7 @@ Status show_auth(bool as_json) {
     print_line("Authentication is on\nKey: {}{}\nReplicas: {}", state::join_names(key_ids),
                key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "",
                state::join_names(replicas));
-    if (!rows.empty()) print_to(stdout, "{}", format_table({"PROCESS", "UNAUTHENTICATED ACCESS"}, rows));
+    if (!rows.empty()) print_to(stdout, "{}", admin::format_table({"PROCESS", "UNAUTHENTICATED ACCESS"}, rows));
   }
   return {};
 }
@@ -139,40 +108,6 @@ Status show_auth(bool as_json) {
 Status show_password() {
   HELIUM_ASSIGN(const auth::Keyring keys, open_cluster_keys());
   print_line("{}", keys.state().admin_password);
-  return {};
-}
-
-Status show_control_token() {
-  HELIUM_TRY(open_cluster_keys());
-  print_line("{}", auth::own_client_token().token);
-  return {};
-}
-
-Status make_replica_token(const std::string& name, const std::string& tenant_id, const std::string& branch_name) {
-  HELIUM_TRY(state::check_name("replica", name));
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, branch_name));
-  std::string token;
-  {
-    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
-    HELIUM_ASSIGN(token, keys.add_replica(name, {tenant->id, branch->id}));
-  }
-  warn_of_outdated_nodes(cluster);
-  print_progress("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:",
-                 branch_name);
-  print_line("{}", token);
-  return {};
-}
-
-Status revoke_replica(const std::string& name) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  {
-    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
-    HELIUM_TRY(keys.remove_replica(name));
-  }
-  warn_of_outdated_nodes(cluster);
-  print_line("Revoked the token of replica {}", name);
   return {};
 }
 
@@ -188,18 +123,21 @@ void add_auth_commands(CommandLine& line) {
     return enable_auth(!no_pgpass);
   })->add_flag("--no-pgpass", no_pgpass, "Do not write the password of cloud_admin to ~/.pgpass.");
   add_action(line, group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.",
-             rotate_keys);
+             HELIUM_ADMIN_ACTION(rotate_keys));
   add_action(line, group, "status",
              "Show the signing keys, the replica tokens, and whether each process rejects "
              "unauthenticated requests.",
              [] { return show_auth(as_json); })
       ->add_flag("--json", as_json, "Print the output as JSON.");
   add_action(line, group, "password", "Print the password of the superuser cloud_admin.", show_password);
-  CLI::App* token = add_action(
-      line, group, "token",
-      "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
-      "create a token for an external replica.",
-      [] { return replica.empty() ? show_control_token() : make_replica_token(replica, tenant_id, branch); });
+  CLI::App* token = add_action(line, group, "token",
+                               "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
+                               "create a token for an external replica.",
+                               AdminAction{[](const ApiClient& api) {
+                                 return replica.empty()
+                                            ? HELIUM_CALL(api, show_control_token)
+                                            : HELIUM_CALL(api, make_replica_token, replica, tenant_id, branch);
+                               }});
   CLI::Option* replica_option =
       not_empty(token->add_option("--replica", replica,
                                   "Create a token with this name, with which a plain PostgreSQL standby "
@@ -210,7 +148,7 @@ void add_auth_commands(CommandLine& line) {
   add_project_option(token, tenant_id);
   token->get_option("--tenant-id")->needs(replica_option);
   add_action(line, group, "revoke", "Revoke a replica's token and close its connections.",
-             [] { return revoke_replica(replica); })
+             HELIUM_ADMIN_ACTION(revoke_replica, replica))
       ->add_option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.")
       ->required();
 }

@@ -1,4 +1,4 @@
-// Implements `helium cluster key`, `restore` and `confirm`, and `helium timeline recover` and `adopt`.
+// Implements `helium cluster key` and `restore`, and declares the other commands for recovery.
 
 #include "cli/commands/backup.h"
 
@@ -9,7 +9,7 @@
 #include <filesystem>
 
 #include "cli/arguments.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/io/durable_file.h"
@@ -23,6 +23,7 @@
 #include "control/state/etcd/replica.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
@@ -47,11 +48,11 @@ struct ClusterRestoreArguments {
 
 void print_restore_report(const restore::RestoreReport& report) {
   if (!report.branches.empty())
-    print_line("\n{}", format_table({"PROJECT", "BRANCH", "LAST COMMIT", "LSN", "OUTCOME"}, report.branches));
+    print_line("\n{}", admin::format_table({"PROJECT", "BRANCH", "LAST COMMIT", "LSN", "OUTCOME"}, report.branches));
   if (report.unknown_timelines.empty()) return;
   print_line("These timelines are newer than the uploaded state. They are kept in the object store. After the restore, "
              "make one a branch with\n'helium timeline adopt TIMELINE --tenant-id TENANT --branch-name NAME'.\n\n{}",
-             format_table({"TENANT", "TIMELINE", "LAST COMMIT", "LSN"}, report.unknown_timelines));
+             admin::format_table({"TENANT", "TIMELINE", "LAST COMMIT", "LSN"}, report.unknown_timelines));
 }
 
 Status run_cluster_restore(ClusterRestoreArguments arguments) {
@@ -89,43 +90,6 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
                        : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
                          "confirm'.\nUntil then, no branch expires and nothing deleted is purged.");
   return {};
-}
-
-Status confirm_restore() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(backup::check_restore_is_finished(cluster));
-  HELIUM_ASSIGN(backup::RestoreRecord record, backup::load_restore_record(cluster));
-  if (record.step == backup::RestoreStep::kConfirmed) {
-    print_line("There is no restore to confirm");
-    return {};
-  }
-  HELIUM_TRY(cluster.state().put(
-      {backup::restore_document({.step = backup::RestoreStep::kConfirmed, .incarnation = record.incarnation})}));
-  print_line("The restore is confirmed. Branches expire and are purged again");
-  return {};
-}
-
-struct RecoverArguments {
-  std::string tenant_id, branch_name, timeline_id;
-  bool accepts_loss = false;
-};
-
-Status run_timeline_recover(state::Cluster& cluster, const RecoverArguments& arguments) {
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, arguments.tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, arguments.branch_name));
-  HELIUM_TRY(restore::recover_branch(cluster, {tenant->id, branch->id}, arguments.accepts_loss));
-  print_line("Run 'helium start' to start the safekeepers and the branch's endpoints.");
-  return {};
-}
-
-Status run_timeline_adopt(state::Cluster& cluster, const RecoverArguments& arguments) {
-  HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(arguments.timeline_id));
-  Result<TenantId> tenant = parse_tenant_id(arguments.tenant_id);  // The state may not have this tenant.
-  if (!tenant) {
-    HELIUM_ASSIGN(const state::TenantConfig* known, clients::find_tenant(cluster.config, arguments.tenant_id));
-    tenant = known->id;
-  }
-  return restore::adopt_timeline(cluster, {*tenant, timeline}, arguments.branch_name);
 }
 
 void add_cluster_restore_command(CommandLine& line, CLI::App& group) {
@@ -223,22 +187,22 @@ void add_backup_commands(CommandLine& line) {
              print_cluster_key);
   add_cluster_restore_command(line, *group);
   add_action(line, *group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
-             confirm_restore);
+             HELIUM_ADMIN_ACTION(confirm_restore));
 
-  static RecoverArguments arguments;
+  static admin::RecoverArguments arguments;
   CLI::App& timeline = *line.app.get_subcommand("timeline");
   CLI::App* command =
       add_action(line, timeline, "recover",
                  "Continue a branch that has lost most of its safekeepers, from the WAL that is left. Without "
                  "--accept-loss, only print what may be lost.",
-                 [] { return with_open_cluster(run_timeline_recover, arguments); });
+                 HELIUM_ADMIN_ACTION(recover_timeline, arguments));
   command->add_option("branch", arguments.branch_name, "Name of the branch.")->required();
   add_project_option(command, arguments.tenant_id);
   command->add_flag("--accept-loss", arguments.accepts_loss,
                     "Give up the commits that only the lost or stopped safekeepers have.");
 
   command = add_action(line, timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
-                       [] { return with_open_cluster(run_timeline_adopt, arguments); });
+                       HELIUM_ADMIN_ACTION(adopt_timeline, arguments));
   command->add_option("timeline-id", arguments.timeline_id, "ID of the timeline.")->required();
   add_project_option(command, arguments.tenant_id);
   command->add_option("--branch-name", arguments.branch_name, "Name of the new branch.")->required();

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <csignal>
+#include <sstream>
 
 #include "cli/arguments.h"
 #include "cli/commands/backup.h"
@@ -23,83 +24,12 @@
 #include "control/state/etcd/replica.h"
 #include "control/state/names.h"
 #include "node/endpoints/agents.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
 
-struct ConnectTarget {
-  std::string name;  // A branch name, or else an endpoint name. Empty for the default branch.
-  std::string tenant_id;
-};
-
-// Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
-Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
-  const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
-  if (!tenant || !(*tenant)->find_branch(target.name)) {
-    Result<control::Endpoint> named = control::load_endpoint(cluster, target.name);
-    if (named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id))) return named;
-    const auto& all = cluster.config.tenants;
-    const auto other = std::ranges::find_if(
-        all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
-    if (tenant && target.tenant_id.empty() && other != all.end())
-      return fail(ErrorCode::kNotFound, fmt::format("branch '{}' does not belong to the default tenant", target.name),
-                  fmt::format("Add --tenant-id {}.", to_string(other->id)));
-  }
-  if (!tenant) return fail(tenant.error());
-  const bool uses_default_branch = target.name.empty() && !(*tenant)->timelines.empty();
-  HELIUM_ASSIGN(const state::TimelineConfig* branch,
-                clients::find_branch(
-                    **tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
-  const std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
-  if (const control::Endpoint* primary = control::primary_among(endpoints, branch->id)) return *primary;
-  EndpointCreateOptions options;
-  const bool name_is_free =
-      state::check_name("endpoint", branch->branch_name) && !control::load_endpoint(cluster, branch->branch_name);
-  options.name = name_is_free ? branch->branch_name : branch->branch.id;
-  options.branch_name = branch->branch_name;
-  options.tenant_id = to_string((*tenant)->id);
-  HELIUM_TRY(create_endpoint(cluster, options));
-  return control::load_endpoint(cluster, options.name);
-}
-
-Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, endpoint_for(cluster, target));
-  if (control::compute_state(cluster, endpoint) == control::ComputeState::kRunning) return endpoint;
-  // Redirect the start's progress messages to stderr, so that stdout carries only the command's result.
-  const Fd saved_stdout(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
-  ::dup2(STDERR_FILENO, STDOUT_FILENO);
-  const Status started = control::start_one_endpoint(cluster, endpoint.name, control::IfBranchInUse::kRefuse);
-  ::dup2(saved_stdout.get(), STDOUT_FILENO);
-  HELIUM_TRY(started);
-  // Reload the endpoint, because starting it may have changed its ports.
-  return control::load_endpoint(cluster, endpoint.name);
-}
-
-// A follower cannot create or start an endpoint, but it forwards `helium connection-string` to the leader.
-Result<control::Endpoint> start_through_leader(state::Cluster& cluster, const ConnectTarget& target) {
-  HELIUM_ASSIGN(const std::filesystem::path helium, state::sibling_program("helium"));
-  std::vector<std::string> command{helium.string(), "connection-string"};
-  if (!target.tenant_id.empty()) command.insert(command.end(), {"--tenant-id", target.tenant_id});
-  if (!target.name.empty()) command.push_back(target.name);
-  HELIUM_ASSIGN(const process::ProgramResult started, process::run_program(command, ""));
-  if (started.status != 0) {
-    print_to(stderr, "{}", started.error);
-    return fail(ErrorCode::kUnavailable, "the leader could not start the endpoint");
-  }
-  HELIUM_TRY(cluster.refresh());
-  return endpoint_for(cluster, target);
-}
-
-// Returns the endpoint with the port that its running compute has. `endpoint set` may have changed the stored port
-// since the start.
-control::Endpoint with_current_port(const state::Cluster& cluster, control::Endpoint endpoint) {
-  const auto status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
-  if (status.is_object())
-    endpoint.pg_port = status.value("listens_on_tcp", true) ? status.value("pg_port", endpoint.pg_port) : 0;
-  return endpoint;
-}
-
-Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
+Status exec_psql(admin::ConnectTarget target, std::vector<std::string> arguments) {
   if (!arguments.empty() && !arguments.front().starts_with('-')) {
     if (arguments.front().empty()) return fail(ErrorCode::kInvalid, "the branch name is empty");
     target.name = arguments.front();
@@ -115,17 +45,23 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
     arguments.erase(option, option + 2);
   }
   if (!arguments.empty() && arguments.front() == "--") arguments.erase(arguments.begin());
+  std::string found;
+  {
+    const OutputScope capture([&](std::FILE* stream, std::string_view text) {
+      stream == stdout ? void(found += text) : print_with(nullptr, stream, text);
+    });
+    HELIUM_TRY(HELIUM_CALL(ApiClient(), print_socket, target));
+  }
+  std::string name, port;
+  std::istringstream(found) >> name >> port;
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, state::etcd::is_follower(cluster.dir())
-                                                      ? start_through_leader(cluster, target)
-                                                      : running_endpoint_for(cluster, target));
+  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
   warn_if_not_uploaded(upload_state_without_daemon());  // The exec skips the upload at the end of a command.
   // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
   HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
   ::fcntl(sockets.dir.get(), F_SETFD, 0);
   arguments.insert(arguments.begin(),
-                   {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.dir.get()), "-p",
-                    std::to_string(control::socket_port(with_current_port(cluster, endpoint))), "-U", "cloud_admin"});
+                   {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.dir.get()), "-p", port, "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
   // The user's own options are appended last, so they take precedence.
@@ -153,28 +89,10 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
   std::_Exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 }
 
-std::string uri_part(std::string_view text) { return percent_encode(text, "-_"); }
-
-Status print_connection_string(const ConnectTarget& target, const std::string& database) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
-  std::string user = "cloud_admin";
-  if (cluster.config.auth) {
-    HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-    user += ":" + uri_part(keys.state().admin_password);
-  }
-  if (!control::is_local(cluster.config, endpoint) || state::etcd::is_replica(cluster.dir()))
-    print_progress("This URI works only on node '{}', where the endpoint runs now. 'helium branch connection-string' "
-                   "prints one that works on all nodes.",
-                   control::node_name_of(cluster.config, endpoint));
-  print_line("{}", node::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
-  return {};
-}
-
 }  // namespace
 
 void add_connect_commands(CommandLine& line) {
-  static ConnectTarget target;
+  static admin::ConnectTarget target;
   static std::string database = "postgres";
   CLI::App* command = add_action(line, line.app, "psql",
                                  "Run psql as cloud_admin on a branch. Creates and starts the branch's "
@@ -186,7 +104,7 @@ void add_connect_commands(CommandLine& line) {
   command = add_action(line, line.app, "connection-string",
                        "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
                        "the branch's endpoint if necessary.",
-                       [] { return print_connection_string(target, database); });
+                       [] { return HELIUM_CALL(ApiClient(), print_connection_string, target, database); });
   not_empty(
       command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
   command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();

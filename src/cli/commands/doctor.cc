@@ -15,7 +15,7 @@
 #include "common/io/privileges.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/api/console/node_overview.h"
+#include "control/controller/node_overview.h"
 #include "control/backup/restore_record.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
@@ -309,11 +309,11 @@ void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& e
 }
 
 void diagnose_nodes(const state::Cluster& cluster, Findings& findings) {
-  const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
-  for (const api::NodeSummary& each : overview.nodes) {
+  const controller::NodeOverview overview = controller::fetch_node_overview(cluster.config);
+  for (const controller::NodeSummary& each : overview.nodes) {
     if (each.health == "up") findings.ok(fmt::format("node '{}' is {}", each.config.name, each.describe_state()));
   }
-  for (const api::NodeFinding& each : overview.findings) {
+  for (const controller::NodeFinding& each : overview.findings) {
     if (each.is_problem)
       findings.problem(each.text);
     else

@@ -1,4 +1,4 @@
-// Declares `helium status`, and implements `api-key`, `ca`, `control` and `proxy`.
+// Declares `helium status` and `api-key`, and implements `ca`, `control` and `proxy`.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -7,7 +7,7 @@
 
 #include "cli/arguments.h"
 #include "cli/settings/config_commands.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/auth/certificates.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
@@ -22,125 +22,22 @@
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
 
-// Records the creation or revocation of an API key in the control plane's log, next to the API's own audit lines. The
-// logger writes to stderr, so stderr is redirected to that file during the call.
-void log_key_command(const state::Cluster& cluster, std::string_view event, const control::ApiKey& key) {
-  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
-  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
-                                   O_CREAT | O_WRONLY | O_APPEND);
-  if (!log)
-    return print_progress("warning: could not write this action to the control plane's log: {}",
-                          log.error().full_text());
-  const Fd terminal(::dup(STDERR_FILENO));
-  ::dup2(log->get(), STDERR_FILENO);
-  control::log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
-  (void)people::append_audit_entry(
-      cluster, people::command_entry(event == "created" ? "helium api-key create" : "helium api-key revoke",
-                                     {{"key", std::to_string(key.id)}, {"name", key.name}}));
-  ::dup2(terminal.get(), STDERR_FILENO);
-}
-
-struct KeyExpiry {
-  // When an API key expires: after `duration` (--expires-in) or at `time` (--expires-at). At most one is set.
-  std::string duration, time;
-};
-
-Result<state::UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
-  constexpr uint64_t kSecondsMax = uint64_t{100} * 365 * 86400;
-  if (!expiry.time.empty()) {
-    HELIUM_ASSIGN(const Timestamp time, parse_timestamp(expiry.time));
-    return std::max<state::UnixMillis>(1, time.time_since_epoch().count() / 1000);
-  }
-  if (expiry.duration.empty()) return 0;
-  HELIUM_ASSIGN(const uint64_t seconds, parse_duration(expiry.duration));
-  return state::unix_millis() + 1000 * static_cast<state::UnixMillis>(std::min(seconds, kSecondsMax));
-}
-
-// Returns the id of the branch that --branches-of names.
-Result<std::string> find_key_parent(const state::TenantConfig& tenant, const std::string& name) {
-  for (const state::TimelineConfig& each : tenant.timelines) {
-    if (!each.branch.is_listed() || (each.branch_name != name && each.branch.id != name)) continue;
-    HELIUM_TRY(control::check_may_have_children(each));
-    return each.branch.id;
-  }
-  return fail(ErrorCode::kNotFound, fmt::format("branch '{}' not found", name),
-              "'helium branch list' shows the branches.");
-}
-
-Status create_key_command(control::ApiKey key, const KeyExpiry& expiry) {
-  key.belongs_to_cluster = true;
-  HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // A restricted key always has a project. For other keys, no --project means all projects.
-  if (const char* variable = std::getenv("HELIUM_PROJECT"); key.is_restricted() && key.project.empty() && variable)
-    key.project = variable;
-  if (!key.project.empty() || key.is_restricted()) {
-    HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, key.project));
-    key.project = to_string(tenant->id);
-    if (key.is_restricted()) {
-      HELIUM_ASSIGN(key.branches_of, find_key_parent(*tenant, key.branches_of));
-    }
-  }
-  HELIUM_ASSIGN(const std::string text, control::create_api_key(cluster, key));
-  log_key_command(cluster, "created", key);
-  print_progress("Created API key {} for {}. It is shown only once:", key.id, node::api_url(cluster.config));
-  print_line("{}", text);
-  return {};
-}
-
-Status list_keys_command(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const std::vector<control::ApiKey> keys, control::list_api_keys(cluster));
-  const auto format_time = [](state::UnixMillis time) {
-    return time == 0 ? "never" : format_timestamp(Timestamp(Timeout(time))).substr(0, 19) + "+00";
-  };
-  nlohmann::json list = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows;
-  for (const control::ApiKey& key : keys) {
-    rows.push_back({std::to_string(key.id), key.name,
-                    key.is_restricted() ? "branches of " + key.branches_of
-                    : key.is_read_only  ? "read"
-                                        : "all",
-                    key.project.empty() ? "all" : key.project, format_time(key.created_at), format_time(key.used_at),
-                    key.has_expired(state::unix_millis()) ? "expired" : format_time(key.expires_at)});
-    list.push_back({{"id", key.id},
-                    {"name", key.name},
-                    {"read_only", key.is_read_only},
-                    {"project", key.project},
-                    {"branches_of", key.branches_of},
-                    {"created_at", format_time(key.created_at)},
-                    {"last_used_at", format_time(key.used_at)},
-                    {"expires_at", format_time(key.expires_at)},
-                    {"expired", key.has_expired(state::unix_millis())}});
-  }
-  if (as_json)
-    print_line("{}", list.dump(2));
-  else
-    print_to(stdout, "{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
-  return {};
-}
-
-Status revoke_key_command(const std::string& id) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::ApiKey key, control::revoke_api_key(cluster, id));
-  log_key_command(cluster, "revoked", key);
-  print_line("Revoked API key {} ('{}')", key.id, key.name);
-  return {};
-}
-
 void add_key_commands(CommandLine& line) {
-  static control::ApiKey key;
-  static KeyExpiry expiry;
+  static admin::KeyOptions key;
   static bool as_json = false;
   static std::string id;
   CLI::App& group = *add_group(line.app, "api-key", "Manage keys for the HTTP API. See docs/guides/api.md.");
   CLI::App* command =
       add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
-                 [] { return create_key_command(key, expiry); });
+                 AdminAction{[](const ApiClient& api) {
+                   if (!key.branches_of.empty() && key.project.empty()) key.project = selected_project(api);
+                   return HELIUM_CALL(api, create_key, key);
+                 }});
   command->add_option("name", key.name, "Name of the key, for example its owner or purpose.")->required();
   CLI::Option* read_only =
       command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
@@ -152,17 +49,21 @@ void add_key_commands(CommandLine& line) {
           "--branches-of", key.branches_of,
           "Create a restricted key, which can use only the expiring branches that it creates from this branch, and cannot merge. The branch is given by name or ID."))
       ->excludes(read_only);
-  CLI::Option* duration = command->add_option("--expires-in", expiry.duration,
+  command
+      ->add_flag(
+          "--server-commands", key.runs_server_commands,
+          "Let the key also run the operator's commands, such as 'helium endpoint' and 'helium user'. That is as powerful as a login on the server.")
+      ->excludes("--read-only", "--project", "--branches-of");
+  CLI::Option* duration = command->add_option("--expires-in", key.duration,
                                               "Duration after which the key expires, for example 30d. Default: the "
                                               "key never expires.");
-  CLI::Option* time = command->add_option("--expires-at", expiry.time,
-                                          "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
+  CLI::Option* time =
+      command->add_option("--expires-at", key.time, "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
   not_empty(duration);
   not_empty(time->excludes(duration));
-  add_action(line, group, "list", "List all API keys.", [] {
-    return list_keys_command(as_json);
-  })->add_flag("--json", as_json, "Print the output as JSON.");
-  add_action(line, group, "revoke", "Revoke an API key.", [] { return revoke_key_command(id); })
+  add_action(line, group, "list", "List all API keys.", HELIUM_ADMIN_ACTION(list_keys, as_json))
+      ->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "revoke", "Revoke an API key.", HELIUM_ADMIN_ACTION(revoke_key, id))
       ->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")
       ->required();
 }

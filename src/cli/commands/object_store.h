@@ -1,4 +1,4 @@
-// The steps of `helium tenant attach` and `helium stop` that concern the object store as a whole.
+// The steps of `helium admin fsck` and `helium stop` that concern the object store as a whole.
 
 #pragma once
 
@@ -9,8 +9,6 @@
 
 namespace helium::cli {
 
-// Attaches the tenant. Then makes this cluster directory the owner of the object store, if another one is.
-Status attach_tenant_and_take_store_over(const std::string& tenant_id);
 // Prints a warning for each safekeeper that stopped before the object store had all of its committed WAL.
 void warn_of_incomplete_uploads(const state::Cluster& cluster);
 

@@ -3,13 +3,13 @@
 #include "cli/commands/commands.h"
 #include "cli/nodes/local_node.h"
 #include "cli/running_computes.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "common/http/socket_address.h"
-#include "control/api/console/node_overview.h"
+#include "control/controller/node_overview.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/recovery_point.h"
@@ -22,6 +22,7 @@
 #include "control/records/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {
@@ -147,7 +148,7 @@ void print_reconciler_problems(const json& reconcilers) {
       rows.push_back(
           {each.name, each.seconds_since_run ? fmt::format("{} s ago", *each.seconds_since_run) : "-", problem});
   }
-  if (!rows.empty()) print_to(stdout, "\n{}", format_table({"RECONCILER", "LAST RUN", "PROBLEM"}, rows));
+  if (!rows.empty()) print_to(stdout, "\n{}", admin::format_table({"RECONCILER", "LAST RUN", "PROBLEM"}, rows));
 }
 
 Result<json> overview(const state::Cluster& cluster) {
@@ -198,7 +199,7 @@ void print_overview_table(const json& list, const std::vector<std::string>& head
         row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
     }
   }
-  if (!rows.empty()) print_to(stdout, "\n{}", format_table(header, rows));
+  if (!rows.empty()) print_to(stdout, "\n{}", admin::format_table(header, rows));
 }
 
 // Prints the status of a node without the control role, which knows only its own daemons.
@@ -230,9 +231,9 @@ Status cluster_status(bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster, as_json);
   HELIUM_ASSIGN(json page, overview(cluster));
-  const api::NodeOverview nodes = api::fetch_node_overview(cluster.config);
-  if (!nodes.nodes.empty()) page.update({{"nodes", nodes_as_json(nodes)}, {"node_findings", json::array()}});
-  for (const api::NodeFinding& each : nodes.findings)
+  const controller::NodeOverview nodes = controller::fetch_node_overview(cluster.config);
+  if (!nodes.nodes.empty()) page.update({{"nodes", admin::nodes_as_json(nodes)}, {"node_findings", json::array()}});
+  for (const controller::NodeFinding& each : nodes.findings)
     page["node_findings"].push_back({{"severity", each.is_problem ? "problem" : "warning"}, {"message", each.text}});
   if (as_json) {
     print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
@@ -245,7 +246,7 @@ Status cluster_status(bool as_json) {
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
   if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
-  if (!nodes.nodes.empty()) print_to(stdout, "\n{}", nodes_as_table(nodes));
+  if (!nodes.nodes.empty()) print_to(stdout, "\n{}", admin::nodes_as_table(nodes));
   print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},

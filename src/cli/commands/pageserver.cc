@@ -1,11 +1,11 @@
-// Implements `pageserver start`, `stop`, `status`, `list`, `add`, `remove` and `drain`, and `tenant migrate`.
+// Implements `pageserver start`, `stop`, `status`, `list`, `add` and `remove`.
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "cli/commands/commands.h"
 #include "cli/nodes/local_node.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
 #include "control/clients/storage_api.h"
@@ -15,6 +15,7 @@
 #include "control/records/endpoint_records.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
+#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {
@@ -58,17 +59,6 @@ Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t 
   }
   return fail(ErrorCode::kNotFound, fmt::format("there is no free port above {}", last),
               "Pass --port and --http-port.");
-}
-
-// Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
-// target if that pageserver responds.
-Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained,
-                              std::optional<uint64_t> to) {
-  const uint64_t pending_target = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
-  if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target))
-    to = pending_target;
-  HELIUM_ASSIGN(const uint64_t target, to ? *to : clients::choose_pageserver(cluster.config, drained));
-  return control::migrate_tenant(cluster, tenant.id, target);
 }
 
 Status check_may_remove_pageserver(const state::ClusterConfig& config, uint64_t id) {
@@ -138,13 +128,13 @@ Status list_pageservers(bool as_json) {
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    print_to(stdout, "{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
+    print_to(stdout, "{}", admin::format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
   return {};
 }
 
 Status add_pageserver(state::PageserverConfig requested) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     const state::PageserverConfig last = config.pageservers.back();
@@ -163,7 +153,7 @@ Status add_pageserver(state::PageserverConfig requested) {
 
 Status remove_pageserver(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, cluster.config.find_pageserver(id));
@@ -179,33 +169,6 @@ Status remove_pageserver(uint64_t id) {
   print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id,
              daemon.files.dir.string());
   return {};
-}
-
-Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(cluster.config.find_pageserver(id));
-  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
-  if (to == id)
-    return fail(ErrorCode::kInvalid, fmt::format("cannot drain pageserver {} to itself", id),
-                "Pass another pageserver to --to.");
-  if (to)
-    HELIUM_TRY(clients::check_pageserver(cluster.config, *to));
-  else
-    HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
-  Status first_error;
-  for (const state::TenantConfig& tenant : state::SharedList(cluster.config.tenants)) {
-    if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
-  }
-  if (first_error)
-    print_line("pageserver {0} has no tenants. Run 'helium admin pageserver remove {0}' to remove it from the cluster.",
-               id);
-  return first_error;
-}
-
-Status migrate_tenant_command(const std::string& tenant_id, uint64_t to) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
-  return control::migrate_tenant(cluster, tenant->id, to);
 }
 
 }  // namespace helium::cli

@@ -8,7 +8,7 @@
 
 #include "cli/commands/commands.h"
 #include "cli/nodes/local_node.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "control/clients/storage_api.h"
@@ -16,6 +16,7 @@
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
+#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {
@@ -108,15 +109,16 @@ void print_timelines(const state::ClusterConfig& config, const json& timelines) 
     }
   }
   print_to(stdout, "{}",
-           format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN", "COMMIT LSN",
-                         "BACKUP LSN", "LOCAL FROM"},
-                        timeline_rows(config, timelines)));
+           admin::format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
+                                "COMMIT LSN", "BACKUP LSN", "LOCAL FROM"},
+                               timeline_rows(config, timelines)));
   if (!peers.empty()) {
-    print_to(stdout, "\n{}", format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
+    print_to(stdout, "\n{}",
+             admin::format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
   }
   if (!readers.empty()) {
     print_to(stdout, "\n{}",
-             format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
+             admin::format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
   }
   for (const json& t : timelines) {
     if (t.contains("reason")) print_line("\n{}: {}", field_text(t, "timeline_id"), field_text(t, "reason"));
@@ -171,7 +173,7 @@ Status stop_safekeeper(uint64_t id, node::StopMode mode) {
 
 Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const uint64_t id, control::add_safekeeper(cluster, options));
   print_line("safekeeper {} was added as a spare. To use it, run 'helium admin safekeeper replace OLD {}'.", id, id);
   return {};
@@ -179,7 +181,7 @@ Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
 
 Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
   return control::replace_safekeeper(cluster, options);
 }
 
@@ -197,7 +199,7 @@ Status list_safekeepers(bool as_json) {
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    print_to(stdout, "{}", format_table({"ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"}, rows));
+    print_to(stdout, "{}", admin::format_table({"ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"}, rows));
   }
   return {};
 }

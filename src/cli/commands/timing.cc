@@ -6,6 +6,7 @@
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
 #include "control/records/endpoint_records.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 
@@ -19,7 +20,7 @@ Status start_endpoint_with_timing(const std::string& name, bool take_over, contr
   for (auto& [source, log] : logs) log.read();
 
   const auto start_time = floor<milliseconds>(system_clock::now());
-  const Status started = start_endpoint(name, take_over, cache_options);
+  const Status started = HELIUM_CALL(ApiClient(), start_endpoint, name, take_over, cache_options);
   const Timestamp end_time = floor<microseconds>(system_clock::now());
   std::multimap<Timestamp, std::string> steps{{end_time, "helium    received the response"}};
   for (auto& [source, log] : logs) {

@@ -10,7 +10,7 @@
 #include <csignal>
 #include <thread>
 
-#include "cli/commands/changes.h"
+#include "control/admin/changes.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
@@ -22,6 +22,7 @@
 #include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::cli {
 namespace {
@@ -35,8 +36,15 @@ constexpr auto kImportPoll = std::chrono::milliseconds(50);
 
 std::atomic<bool> import_interrupted{false};
 
+// These commands use both the files of this machine and the leader's locks.
+Status check_is_leader(const state::Cluster& cluster, const char* command) {
+  if (!state::etcd::is_follower(cluster.dir())) return {};
+  return fail(ErrorCode::kUnavailable, fmt::format("'helium {}' works only on the leader's machine", command),
+              "'helium node list' shows the leader.");
+}
+
 Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& options) {
-  HELIUM_ASSIGN(const TenantId id, prepare_tenant(cluster, options.tenant_id));
+  HELIUM_ASSIGN(const TenantId id, admin::prepare_tenant(cluster, options.tenant_id));
   const state::TenantConfig* tenant = cluster.config.find_tenant(id);
   HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
   // Check that the tenant is attached.
@@ -96,7 +104,7 @@ Result<state::TimelineConfig> register_import(state::Cluster& cluster, const Ten
     operation.branch_id = timeline.branch.id;
     return {};
   };
-  HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
+  HELIUM_TRY(admin::change_tenant(cluster, id.tenant, plan));
   return timeline;
 }
 
@@ -141,6 +149,7 @@ void clean_up_abandoned_imports(state::Cluster& cluster) {
 
 Status import_timeline(const ImportOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_is_leader(cluster, "timeline import"));
   clean_up_abandoned_imports(cluster);
   HELIUM_ASSIGN(const ImportDir dir, begin_import(cluster, options));
   for (const int number : {SIGINT, SIGTERM}) {
@@ -156,6 +165,7 @@ Status import_timeline(const ImportOptions& options) {
 
 Status export_timeline(const ExportOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_is_leader(cluster, "timeline export"));
   const state::ClusterConfig& config = cluster.config;
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, options.branch_name));

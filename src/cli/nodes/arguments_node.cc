@@ -1,8 +1,9 @@
-// Declares `helium cluster enable` and `helium node`, and implements the commands for join tokens.
+// Declares `helium cluster enable` and `helium node`.
 
 #include <fmt/format.h>
 
 #include <iostream>
+#include <thread>
 #include <string>
 #include <vector>
 
@@ -13,14 +14,10 @@
 #include "common/base/quantity.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
-
-struct TokenOptions {
-  std::string roles = "safekeeper,pageserver", lifetime, name;
-  bool is_reusable = false, reads_token = false;
-};
 
 constexpr size_t kOwnTokenSizeMin = 32;
 
@@ -34,38 +31,8 @@ Result<std::string> read_own_token() {
               "Create one with 'openssl rand -hex 32'.");
 }
 
-Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
-  HELIUM_TRY(check_has_network(cluster));
-  HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
-  nodes::JoinToken wanted{
-      .roles = state::format_node_roles(roles), .is_reusable = options.is_reusable, .name = options.name};
-  if (!options.is_reusable || !options.lifetime.empty()) {
-    HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime.empty() ? "1h" : options.lifetime));
-    wanted.expires_at =
-        state::unix_millis() + static_cast<state::UnixMillis>(1000 * std::min<uint64_t>(seconds, 365 * 86400));
-  }
-  if (options.reads_token) {
-    HELIUM_ASSIGN(wanted.secret, read_own_token());
-  }
-  HELIUM_ASSIGN(const std::string token, nodes::create_join_token(cluster, wanted));
-  if (options.reads_token) {
-    print_line("The cluster accepts this token.");
-    return {};
-  }
-  print_progress("Save this token in a file on the new machine, and run 'helium node join {} --token-file FILE' there:",
-                 to_string(HostPort{cluster.config.host, cluster.config.control.listen.http_port}));
-  print_line("{}", token);
-  return {};
-}
-
-Status revoke_tokens_command() {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_network(cluster));
-  HELIUM_ASSIGN(const std::vector<nodes::JoinToken> valid, nodes::list_valid_join_tokens(cluster));
-  HELIUM_TRY(nodes::revoke_join_tokens(cluster));
-  print_line("Revoked {} join token{}. No machine can join until you run 'helium node token'.", valid.size(),
-             valid.size() == 1 ? "" : "s");
-  return {};
+bool is_server_lost(const Error& error) {
+  return error.code == ErrorCode::kTimeout || error.code == ErrorCode::kUnavailable;
 }
 
 CLI::Option* add_machine_options(CLI::App* command, NodeOptions& options) {
@@ -91,9 +58,15 @@ void add_node_commands(CommandLine& line) {
   add_finalize_command(line);
 
   CLI::App& group = *add_group(line.app, "node", "Manage the machines of a cluster.");
-  static TokenOptions token;
+  static admin::TokenOptions token;
+  static bool reads_token = false;
   command = add_action(line, group, "token", "Print a token with which one machine can join the cluster.",
-                       [] { return with_open_cluster(print_join_token, token); });
+                       AdminAction{[](const ApiClient& api) -> Status {
+                         if (reads_token) {
+                           HELIUM_ASSIGN(token.secret, read_own_token());
+                         }
+                         return HELIUM_CALL(api, print_join_token, token);
+                       }});
   command
       ->add_option("--roles", token.roles,
                    "Roles that the node may have: all, or any of control, safekeeper, pageserver, compute and proxy.")
@@ -101,11 +74,10 @@ void add_node_commands(CommandLine& line) {
   command->add_option("--expires-in", token.lifetime,
                       "Time for which the token is valid. Default: 1h, and no limit for a reusable token.");
   command->add_flag("--reusable", token.is_reusable, "Let any number of machines join with the token.");
-  command->add_flag("--from-stdin", token.reads_token,
-                    "Read the token from the standard input instead of creating one.");
+  command->add_flag("--from-stdin", reads_token, "Read the token from the standard input instead of creating one.");
   command->add_option("--name", token.name, "Name of the token. An earlier token with that name is revoked.");
   add_action(line, group, "revoke-tokens", "Revoke all join tokens. Nodes that have joined are not affected.",
-             revoke_tokens_command);
+             HELIUM_ADMIN_ACTION(revoke_join_tokens));
 
   static JoinOptions join;
   command = add_action(line, group, "join", "Make this machine a node of a cluster, and start it.",
@@ -131,23 +103,32 @@ void add_node_commands(CommandLine& line) {
       ->capture_default_str();
 
   static bool as_json = false;
-  add_action(line, group, "list", "List the nodes, their health and their data.", [] {
-    return list_nodes(as_json);
-  })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "list", "List the nodes, their health and their data.",
+             HELIUM_ADMIN_ACTION(list_nodes, as_json))
+      ->add_flag("--json", as_json, "Print the output as JSON.");
 
   static std::string name;
   static bool does_not_wait = false, is_forced = false;
-  const auto add_for_node = [&](const char* word, const char* description, const Action& action) {
+  const auto add_for_node = [&](const char* word, const char* description, const AdminAction& action) {
     CLI::App* added = add_action(line, group, word, description, action);
     added->add_option("node", name, "Name of the node.")->required();
     return added;
   };
-  add_for_node("drain", "Move all data of a node to other nodes, and give it no new data. Queries continue.", [] {
-    return drain_node(name, !does_not_wait);
-  })->add_flag("--no-wait", does_not_wait, "Return without waiting until the node is empty.");
-  add_for_node("undrain", "Let a drained node take data again.", [] { return undrain_node(name); });
+  add_for_node("drain", "Move all data of a node to other nodes, and give it no new data. Queries continue.",
+               AdminAction{[](const ApiClient& api) {
+                 // A leader that is drained hands over, which ends its commands. The next leader then waits for the
+                 // drain.
+                 Status drained = HELIUM_CALL(api, drain_node, name, !does_not_wait);
+                 for (int retries = 0; retries < 6 && !drained && is_server_lost(drained.error()); ++retries) {
+                   std::this_thread::sleep_for(std::chrono::milliseconds(500));
+                   drained = HELIUM_CALL(api, drain_node, name, !does_not_wait);
+                 }
+                 return drained;
+               }})
+      ->add_flag("--no-wait", does_not_wait, "Return without waiting until the node is empty.");
+  add_for_node("undrain", "Let a drained node take data again.", HELIUM_ADMIN_ACTION(undrain_node, name));
   add_for_node("remove", "Remove a node from the cluster for good, and revoke its key.",
-               [] { return remove_node_command(name, is_forced); })
+               HELIUM_ADMIN_ACTION(remove_node, name, is_forced))
       ->add_flag("--force", is_forced,
                  "Remove a node that has not been drained, such as a lost machine. Each branch must keep a majority of "
                  "its safekeepers.");

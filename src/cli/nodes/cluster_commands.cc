@@ -11,7 +11,7 @@
 #include "cli/nodes/node_commands.h"
 #include "common/base/ids.h"
 #include "common/base/output.h"
-#include "control/api/console/node_overview.h"
+#include "control/controller/node_overview.h"
 #include "control/backup/state_upload.h"
 #include "control/nodes/releases.h"
 #include "control/state/etcd/external.h"
@@ -19,36 +19,12 @@
 #include "control/state/etcd/state_log.h"
 #include "node/daemons/leader/etcd_member.h"
 #include "node/daemons/leader/etcd_trust.h"
+#include "cli/prompt.h"
+#include "cli/settings/config_commands.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
-
-Status finalize_upgrade() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  if (!cluster.config.has_network()) {
-    print_line("This cluster runs on one machine, where an upgrade is final at once.");
-    return {};
-  }
-  const Result<nodes::RecentReports> reports = api::fetch_recent_reports(cluster.config);
-  if (!reports)
-    return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + reports.error().message,
-                "Run 'helium start', and then this command again.");
-  uint32_t before = 0;
-  // The check runs under the lock, so that a node which has just joined is not overlooked.
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    HELIUM_ASSIGN(const uint32_t version, nodes::version_to_finalize(config, *reports, state::own_release()));
-    before = config.cluster_version;
-    config.cluster_version = std::max(before, version);
-    return {};
-  }));
-  // A restore with the previous release must refuse the cluster too.
-  if (const Status uploaded = backup::upload_state(cluster); !uploaded)
-    return fail(ErrorCode::kUnavailable, uploaded.error().message, "Run the same command again.");
-  warn_of_outdated_nodes(cluster);
-  print_line("The upgrade to Helium {} {} final. The cluster version is {}.", state::own_release().name,
-             before == cluster.config.cluster_version ? "was already" : "is now", cluster.config.cluster_version);
-  return {};
-}
 
 state::etcd::ExternalEtcd& given_etcd() {
   static state::etcd::ExternalEtcd given{.prefix = "/helium"};
@@ -77,7 +53,33 @@ Result<state::etcd::ExternalEtcd> check_etcd_options(const state::Cluster& clust
 void add_finalize_command(CommandLine& line) {
   add_action(line, *line.app.get_subcommand("cluster"), "finalize",
              "End a rolling upgrade after all nodes run the new release. You cannot go back afterwards.",
-             finalize_upgrade);
+             HELIUM_ADMIN_ACTION(finalize_upgrade));
+}
+
+void add_placement_command(CommandLine& line) {
+  static admin::PlacementOptions options;
+  CLI::App* command = add_action(line, *line.app.get_subcommand("cluster"), "placement",
+                                 "Show or change how a cluster on several machines reacts to failures.",
+                                 HELIUM_ADMIN_ACTION(configure_placement, options));
+  command->add_option("--replace-after", options.replace_after,
+                      "Time after which a safekeeper or a secondary that is down is replaced, such as 5min.");
+  command->add_option("--return-delay", options.return_delay,
+                      "Time for which a node gets no work after it has returned. It doubles with each recent failure.");
+  command->add_option(
+      "--failover-window", options.failover_window,
+      "After two failovers within this time, a project or endpoint waits as long again. 0s removes the limit.");
+  CLI::Option* pause = command->add_flag("--pause", options.pause, "Begin no further moves or failovers.");
+  command->add_flag("--resume", options.resume, "End a pause.")->excludes(pause);
+  command->add_flag("--json", options.as_json,
+                    "Print the nodes, the moves in progress and the violated rules as JSON.");
+}
+
+void add_isolate_command(CommandLine& line) {
+  add_deletion_flag(
+      add_action(line, *line.app.get_subcommand("cluster"), "isolate",
+                 "Run each endpoint in its own sandbox from now on. This stops all endpoints, and empties "
+                 "their unlogged tables. See docs/operations/isolation.md.",
+                 HELIUM_ADMIN_ACTION(isolate_cluster, confirmation())));
 }
 
 void add_etcd_options(CLI::App& enable_command) {

@@ -61,12 +61,6 @@ Status check_command_runs_here(const CLI::App& app) {
   return check_has_control_role(cluster.config, "helium " + path);
 }
 
-Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
-  if (!config.has_network()) return {};
-  return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
-              "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
-}
-
 Status check_contact_with_control(const state::Cluster& cluster) {
   HELIUM_TRY(node::check_not_removed(cluster));
   const Result<std::string> body = http::expect_ok(

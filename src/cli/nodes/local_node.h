@@ -9,9 +9,6 @@
 namespace CLI {
 class App;
 }
-namespace helium::api {
-struct NodeOverview;
-}
 
 namespace helium::cli {
 
@@ -19,15 +16,8 @@ namespace helium::cli {
 Status check_has_control_role(const state::ClusterConfig& config, const std::string& command);
 // The same for the command that `app` has parsed, unless that command concerns only this machine.
 Status check_command_runs_here(const CLI::App& app);
-// Fails on several machines, where the control plane manages the storage daemons.
-Status check_manages_daemons_by_hand(const state::ClusterConfig& config);
 
 // Returns an error unless this node's latest report has reached the control plane.
 Status check_contact_with_control(const state::Cluster& cluster);
-// Waits for some seconds until all nodes have applied a change of the keys. Prints a warning if some have not.
-void warn_of_outdated_nodes(state::Cluster& cluster);
-
-nlohmann::json nodes_as_json(const api::NodeOverview& overview);
-std::string nodes_as_table(const api::NodeOverview& overview);
 
 }  // namespace helium::cli

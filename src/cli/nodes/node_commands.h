@@ -38,17 +38,7 @@ Status cancel_node_stop();
 // Waits until the node has caught up. Fails with kTimeout.
 Status wait_until_node_is_ready(const std::string& timeout);
 
-// Returns kInvalid with advice if the cluster runs on one machine.
-Status check_has_network(const state::Cluster& cluster);
-
 // These commands run on a control node. `name` is a node's.
-Status list_nodes(bool as_json);
-// Moves all data off the node. With `waits`, it prints the progress, and returns when the node is empty.
-Status drain_node(const std::string& name, bool waits);
-Status undrain_node(const std::string& name);
-Status move_endpoint_to_node(const std::string& endpoint, const std::string& node_name);
-// Without `is_forced`, the node must be empty.
-Status remove_node_command(const std::string& name, bool is_forced);
 // Renews a key now, and waits until the old one is no longer accepted. An empty name means this machine, which may be
 // any node.
 Status renew_node_key(const std::string& name);

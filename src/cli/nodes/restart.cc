@@ -21,6 +21,7 @@
 #include "node/daemons/leadership.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/restart_messages.h"
+#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {
@@ -31,7 +32,7 @@ constexpr uint64_t kRestartWaitSecondsMax = 365 * 86400;
 Result<state::Cluster> open_own_node() {
   state::Cluster::acts_as_node = true;  // The control plane identifies the node by its token.
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_network(cluster));
+  HELIUM_TRY(admin::check_has_network(cluster));
   HELIUM_TRY(node::check_not_removed(cluster));
   return cluster;
 }

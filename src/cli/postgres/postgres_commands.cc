@@ -7,7 +7,7 @@
 
 #include "cli/arguments.h"
 #include "cli/postgres/download.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/pg_version.h"
 #include "common/io/durable_file.h"
@@ -122,8 +122,9 @@ Status list_builds(bool as_json) {
                     fmt::format("{}", fmt::join(build["extensions"].get<std::vector<std::string>>(), ", ")),
                     build["source"].get<std::string>(), build["bin_dir"].get<std::string>()});
   }
-  print_to(stdout, "{}",
-           format_table({"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
+  print_to(
+      stdout, "{}",
+      admin::format_table({"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
   if (rows.empty()) print_line("No PostgreSQL server is installed. Run 'helium postgres install 18'.");
   return {};
 }

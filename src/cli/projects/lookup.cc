@@ -66,8 +66,8 @@ Result<nlohmann::json> find_project(const ApiClient& api, std::string name) {
   if (projects.empty())
     return fail(ErrorCode::kNotFound, "there is no project", "Create one with 'helium project create NAME'.");
   // If the default project was deleted, this fails. Falling back to another one could change the wrong project.
-  if (!api.default_project().empty()) {
-    Result<nlohmann::json> project = pick_by_name(projects, "the default project", api.default_project());
+  if (const std::string chosen = api.default_project(); !chosen.empty()) {
+    Result<nlohmann::json> project = pick_by_name(projects, "the default project", chosen);
     if (!project) project.error().hint = "Choose another with --project. " + project.error().hint;
     return project;
   }

@@ -1,6 +1,6 @@
 // Completes the names of contexts, projects, branches, roles, databases and settings for the shell.
 #include "cli/projects/project_commands.h"
-#include "cli/settings/find_setting.h"
+#include "control/admin/find_setting.h"
 #include "common/base/output.h"
 
 namespace helium::cli {
@@ -43,7 +43,7 @@ Result<nlohmann::json> fetch_named_objects(const std::string& kind, const std::v
 bool complete_api_names(const CLI::App& command, const std::vector<std::string>& words) {
   const std::string kind = words.empty() ? "" : expected_name_kind(command, words);
   if (kind == "setting") {
-    for (const Setting& setting : all_settings()) print_line("{}", setting.name);
+    for (const state::Setting& setting : state::all_settings()) print_line("{}", setting.name);
   } else if (kind == "context") {
     const Contexts contexts = load_contexts().value_or(Contexts());
     print_line("{}", kLocalContext);

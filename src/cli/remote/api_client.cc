@@ -22,7 +22,10 @@ Error api_error(int status, const nlohmann::json& body) {
             .message = fmt::format("the server responded with status {}, but not as Helium's API does", status),
             .hint = "Check the URL with 'helium context list'."};
   }
-  return {.code = status == 404 ? ErrorCode::kNotFound : ErrorCode::kInvalid, .message = message};
+  return {.code = status == 404   ? ErrorCode::kNotFound
+                  : status == 503 ? ErrorCode::kUnavailable
+                                  : ErrorCode::kInvalid,
+          .message = message};
 }
 
 }  // namespace
@@ -38,10 +41,13 @@ Result<ApiClient> ApiClient::for_context(const std::string& name) {
     HELIUM_ASSIGN(const Context context, find_context(contexts, name));
     return for_server(context);
   }
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  ApiClient client;
-  if (cluster.config.default_tenant) client.default_project_ = to_string(*cluster.config.default_tenant);
-  return client;
+  return ApiClient();
+}
+
+std::string ApiClient::default_project() const {
+  if (remote_) return default_project_;
+  const Result<state::Cluster> cluster = state::Cluster::open();
+  return cluster && cluster->config.default_tenant ? to_string(*cluster->config.default_tenant) : "";
 }
 
 Result<ApiClient> ApiClient::for_server(const Context& context) {
@@ -58,9 +64,8 @@ Result<ApiClient> ApiClient::for_server(const Context& context) {
 
 Result<http::Response> ApiClient::send(const std::string& method, const std::string& path,
                                        const std::string& body) const {
-  if (!remote_) return api::request_as_operator(method, base_path_ + path, body);
-  Result<http::Response> response =
-      http::request_remote(*remote_, method, base_path_ + path, body, kApiResponseTimeout);
+  if (!remote_) return api::request_as_operator(method, path, body);
+  Result<http::Response> response = http::request_remote(*remote_, method, path, body, kApiResponseTimeout);
   if (response) return response;
   const Error& error = response.error();
   std::string hint = "Check the URL, and that the server is running and listens for other machines.";
@@ -76,6 +81,15 @@ Result<http::Response> ApiClient::send(const std::string& method, const std::str
 
 Result<nlohmann::json> ApiClient::request(const std::string& method, const std::string& path,
                                           const nlohmann::json& body) const {
+  return request_target(method, base_path_ + path, body);
+}
+
+Result<nlohmann::json> ApiClient::post_admin(const std::string& path, const nlohmann::json& body) const {
+  return request_target("POST", base_path_.substr(0, base_path_.rfind("/api/v2")) + "/admin/v1" + path, body);
+}
+
+Result<nlohmann::json> ApiClient::request_target(const std::string& method, const std::string& path,
+                                                 const nlohmann::json& body) const {
   const auto deadline = std::chrono::steady_clock::now() + kApiBusyTimeout;
   for (uint64_t attempt = 0;; ++attempt) {
     HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : control::json_text(body)));

@@ -27,10 +27,16 @@ class ApiClient {
                                 const nlohmann::json& body = nullptr) const;
 
   // Returns the id of the context's default project or of the local cluster's default tenant, or an empty string.
-  const std::string& default_project() const { return default_project_; }
+  std::string default_project() const;
+  bool is_remote() const { return remote_.has_value(); }
+
+  // Like request(), with a path relative to /admin/v1. The cluster on this machine needs a running helium_control.
+  Result<nlohmann::json> post_admin(const std::string& path, const nlohmann::json& body) const;
 
  private:
   Result<http::Response> send(const std::string& method, const std::string& path, const std::string& body) const;
+  Result<nlohmann::json> request_target(const std::string& method, const std::string& target,
+                                        const nlohmann::json& body) const;
   Status wait_for(nlohmann::json& operation) const;
 
   std::optional<http::RemoteServer> remote_;  // Unset for the cluster on this machine.

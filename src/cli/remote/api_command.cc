@@ -1,6 +1,6 @@
 #include "cli/remote/api_command.h"
 
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 
 namespace helium::cli {
@@ -10,18 +10,26 @@ ApiOptions& api_options() {
   return options;
 }
 
+void add_context_option(CLI::App* command) {
+  not_empty(command->add_option("--context", api_options().context, "Server to use. Default: the current context."));
+}
+
+Result<ApiClient> connect_to_selected_context() {
+  HELIUM_ASSIGN(const std::string context, selected_context(api_options().context));
+  return ApiClient::for_context(context);
+}
+
 CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
                           std::function<Status(const ApiClient&)> action) {
   CLI::App* command = add_action(line, parent, name, description, [action]() -> Status {
-    HELIUM_ASSIGN(const std::string context, selected_context(api_options().context));
-    HELIUM_ASSIGN(const ApiClient api, ApiClient::for_context(context));
+    HELIUM_ASSIGN(const ApiClient api, connect_to_selected_context());
     try {
       return action(api);
     } catch (const nlohmann::json::exception& error) {
       return fail(ErrorCode::kCorrupt, fmt::format("the server's response has an unexpected form: {}", error.what()));
     }
   });
-  not_empty(command->add_option("--context", api_options().context, "Server to use. Default: the current context."));
+  add_context_option(command);
   command->add_flag("--json", api_options().as_json, "Print the output as JSON.");
   return command;
 }
@@ -67,7 +75,7 @@ Status print_result(const nlohmann::json& value, const std::string& text) {
 
 Status print_rows(const nlohmann::json& value, const std::vector<std::string>& header,
                   const std::vector<std::vector<std::string>>& rows) {
-  std::string table = format_table(header, rows);
+  std::string table = admin::format_table(header, rows);
   table.pop_back();
   return print_result(value, table);
 }

@@ -13,6 +13,9 @@ struct ApiOptions {
 };
 ApiOptions& api_options();
 
+void add_context_option(CLI::App* command);
+Result<ApiClient> connect_to_selected_context();
+
 // Adds a command with the options --context and --json. If `action` throws because a response lacks a field, the
 // command fails with an error.
 CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,

@@ -6,7 +6,7 @@
 #include "cli/commands/systemd.h"
 #include "cli/nodes/local_node.h"
 #include "cli/remote/api_command.h"
-#include "cli/settings/find_setting.h"
+#include "control/admin/find_setting.h"
 #include "common/base/output.h"
 #include "common/http/tls.h"
 #include "common/io/durable_file.h"
@@ -22,11 +22,15 @@
 #include "node/daemons/front.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
+#include "cli/remote/admin_command.h"
+#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {
 
-using Assignments = std::vector<std::pair<const Setting*, std::string>>;
+using admin::Assignments;
+using state::Effect;
+using state::Setting;
 
 node::Daemon front_daemon_named(const state::Cluster& cluster, const std::string& name) {
   const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
@@ -49,34 +53,6 @@ bool listens_as_configured(const node::Daemon& daemon, pid_t pid) {
   std::vector<std::string> arguments;
   for (std::string word; std::getline(command_line, word, '\0');) arguments.push_back(word);
   return arguments.empty() || listen_options(arguments) == listen_options(daemon.arguments);
-}
-
-// Accepts both "NAME VALUE" and "NAME=VALUE".
-Result<Assignments> parse_assignments(const std::vector<std::string>& words) {
-  Assignments assignments;
-  for (auto word = words.begin(); word != words.end(); ++word) {
-    const size_t equals = word->find('=');
-    HELIUM_ASSIGN(const Setting* setting, find_setting(word->substr(0, equals)));
-    if (equals == word->npos && word + 1 == words.end()) {
-      return fail(ErrorCode::kInvalid, fmt::format("setting '{}' needs a value", *word),
-                  fmt::format("To return to the default, run 'helium config unset {}'.", *word));
-    }
-    assignments.emplace_back(setting, equals == word->npos ? *++word : word->substr(equals + 1));
-  }
-  return assignments;
-}
-
-Status assign_settings(state::ClusterConfig& config, const Assignments& assignments) {
-  const uint16_t management_port = config.control.listen.http_port;
-  for (const auto& [setting, value] : assignments) {
-    if (Status set = setting->set(config, value); !set)
-      return fail(std::move(set).error().context(fmt::format("invalid value for '{}'", setting->name)));
-  }
-  if (!config.has_network()) return {};
-  // The other nodes send their reports to this port, and could not learn of a new one.
-  config.control.listen.http_port = management_port;
-  config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
-  return {};
 }
 
 Status check_new_address(const state::ClusterConfig& config, const state::FrontPorts& before,
@@ -165,21 +141,24 @@ void print_advice_for_nodes(state::Cluster& cluster, const std::set<Effect>& eff
     if (!value.empty() && (name == "pg-distrib-dir" || name == "s3-keys-file" || name == "s3-ca-file"))
       print_line("'{}' must exist on the other nodes too.", setting->get(cluster.config));
   }
-  if (!effects.contains(Effect::kClusterRestart) && !effects.contains(Effect::kPageserverRestart)) return;
-  warn_of_outdated_nodes(cluster);
+  const std::set restarts{Effect::kClusterRestart, Effect::kPageserverRestart, Effect::kApiRestart,
+                          Effect::kProxyRestart};
+  if (std::ranges::find_first_of(effects, restarts) == effects.end()) return;
+  admin::warn_of_outdated_nodes(cluster);
   print_line("Also run 'helium restart' on each of the other nodes, one at a time.");
 }
 
 Status change_settings(const Assignments& assignments, bool may_restart) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   state::ClusterConfig planned = cluster.config;
-  HELIUM_TRY(assign_settings(planned, assignments));
+  HELIUM_TRY(admin::assign_settings(planned, assignments));
   // An unchanged value counts too. That reloads a renewed certificate, and completes an interrupted command.
   std::set<Effect> effects;
-  Assignments previous;
+  std::vector<std::string> previous, wanted;
   for (const auto& [setting, value] : assignments) {
     effects.insert(setting->effect);
-    previous.emplace_back(setting, setting->get(cluster.config));
+    previous.push_back(setting->name + "=" + setting->get(cluster.config));
+    wanted.push_back(setting->name + "=" + (setting->get(planned).starts_with('/') ? setting->get(planned) : value));
   }
   HELIUM_TRY(check_new_settings(cluster.config, planned, effects.contains(Effect::kProxyRestart)));
   // Record the builds first, because their records may be missing.
@@ -191,10 +170,12 @@ Status change_settings(const Assignments& assignments, bool may_restart) {
   for (const node::Daemon& daemon : node::all_daemons(cluster)) {
     if (node::find_daemon(daemon)) running.insert(daemon.name);
   }
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) { return assign_settings(config, assignments); }));
+  HELIUM_TRY(HELIUM_CALL(ApiClient(), store_settings, wanted));
+  HELIUM_TRY(cluster.load());
   if (Status applied = may_restart ? restart_for(cluster, effects, running) : Status(); !applied) {
     print_progress("Returning to the previous settings ...");
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) { return assign_settings(config, previous); }));
+    HELIUM_TRY(HELIUM_CALL(ApiClient(), store_settings, previous));
+    HELIUM_TRY(cluster.load());
     keep_first_error(applied, restart_for(cluster, effects, running));
     return applied;
   }
@@ -210,18 +191,18 @@ Status change_settings(const Assignments& assignments, bool may_restart) {
 Status print_settings(const std::string& name) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (!name.empty()) {
-    HELIUM_ASSIGN(const Setting* setting, find_setting(name));
+    HELIUM_ASSIGN(const Setting* setting, admin::find_setting(name));
     return print_result({{name, setting->get(cluster.config)}}, setting->get(cluster.config));
   }
   nlohmann::json values;
   std::vector<std::vector<std::string>> rows;
-  for (const Setting& setting : all_settings()) {
+  for (const Setting& setting : state::all_settings()) {
     const std::string value = setting.get(cluster.config);
     values[setting.name] = value;
     rows.push_back({setting.name, value.empty() ? "(default)" : value});
   }
   for (const auto& [pg_name, value] : cluster.config.postgres.settings) {
-    rows.push_back({std::string(kPostgresSettingPrefix) + pg_name, value});
+    rows.push_back({std::string(admin::kPostgresSettingPrefix) + pg_name, value});
     values[rows.back().front()] = value;
   }
   return print_rows(values, {"SETTING", "VALUE"}, rows);
@@ -276,7 +257,7 @@ Status check_listen_host(const std::string& host) {
 }
 
 void add_setting_options(CLI::App& command, state::ClusterConfig& config) {
-  for (const Setting& setting : all_settings()) {
+  for (const Setting& setting : state::all_settings()) {
     const auto assign = [&](const std::string& text) {
       if (const Status set = setting.set(config, text); !set)
         throw CLI::ValidationError("--" + setting.name, set.error().message);
@@ -336,14 +317,14 @@ void add_config_commands(CommandLine& line) {
                        "Check and change settings. Restarts the API or the proxy if necessary, and "
                        "says if another restart is needed.",
                        []() -> Status {
-                         HELIUM_ASSIGN(const Assignments assignments, parse_assignments(words));
+                         HELIUM_ASSIGN(const Assignments assignments, admin::parse_assignments(words));
                          return change_settings(assignments, !has_no_restart);
                        });
   add_arguments(command, "settings", "One or more settings, each as 'NAME VALUE' or 'NAME=VALUE'.");
   command = add_action(line, group, "unset", "Return settings to their defaults.", []() -> Status {
     Assignments assignments;
     for (const std::string& word : words) {
-      HELIUM_ASSIGN(const Setting* setting, find_setting(word));
+      HELIUM_ASSIGN(const Setting* setting, admin::find_setting(word));
       assignments.emplace_back(setting, setting->get(state::ClusterConfig()));
     }
     return change_settings(assignments, !has_no_restart);

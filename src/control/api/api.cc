@@ -24,6 +24,7 @@
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/records/log_limiter.h"
+#include "control/admin/dispatch.h"
 
 namespace helium::api {
 namespace {
@@ -174,6 +175,25 @@ http::Response run_route(Call& call, const Route& route, const http::Request& re
           .headers = call.response_headers};
 }
 
+bool is_command_request(const http::Request& request) {
+  const std::vector<std::string>& path = request.path;
+  return request.method == "POST" && (path.size() == 3 || path.size() == 4) && path[0] == "admin" && path[1] == "v1" &&
+         path[2] == "commands";
+}
+
+http::Response serve_command(Call& call, const http::Request& request, const json& body) {
+  const Route route{"POST", "/admin/v1/commands", Permission::kServerCommand, nullptr};
+  call.request.route = fmt::format("{} {}", route.method, route.pattern);
+  authorize(call, route.permission, {});
+  if (request.path.size() == 4)
+    return {200, control::json_text(or_throw(admin::wait_for_command(request.path[3], call.body["interrupt"].flag())))};
+  const admin::CommandRequest command{call.body["name"].required().text(), body.value("arguments", json::object())};
+  // The command's own audit entries do not name the key.
+  call.audit_details["command"] = command.name;
+  if (call.key.id != 0) audit_change(call, route);
+  return {200, control::json_text(or_throw(admin::start_command(or_throw(call.engine.borrow_cluster()), command)))};
+}
+
 // With `is_operator`, the request needs no key and may do everything.
 http::Response serve_api_request(control::Engine& engine, const http::Request& request,
                                  const std::string& console_origin, bool is_operator = false) {
@@ -200,6 +220,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
       query = parse_json(control::json_text(request.query));
       body = parse_body(request.body);
       if (route != nullptr) return run_route(call, *route, request);
+      if (is_command_request(request) && console_origin.empty()) return serve_command(call, request, body);
     } catch (const Error& error) {
       audit_refusal(call, error);
       throw;
@@ -257,14 +278,7 @@ http::Response serve_admin(control::Engine& engine, const http::Request& request
   if (request.path == std::vector<std::string>{"status"}) return {200, "{}"};
   http::Request named = request;
   named.peer = "the command line";
-  if (request.method != "POST" || request.path.size() != 2 || request.path[0] != "operations")
-    return serve_api_request(engine, named, "", /*is_operator=*/true);
-  return serve_or_report_error(named.peer, [&](RequestLogFields& log_fields) -> http::Response {
-    log_fields.route = "POST operations/:operation";
-    const control::Operation stored =
-        or_throw(control::load_operation(*or_throw(engine.borrow_cluster()), request.path[1]));
-    return {200, control::encode_operation(or_throw(engine.attempt(stored)))};
-  });
+  return serve_api_request(engine, named, "", /*is_operator=*/true);
 }
 
 http::Response serve_proxy(control::Engine& engine, const http::Request& request) {

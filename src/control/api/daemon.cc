@@ -39,6 +39,7 @@
 #include "node/daemons/leader/election.h"
 #include "node/daemons/leader/forwarding.h"
 #include "node/daemons/leadership.h"
+#include "control/core/operations/command_operations.h"
 
 namespace helium::api {
 namespace {
@@ -127,6 +128,7 @@ Status serve_cluster() {
   HELIUM_ASSIGN(const state::Cluster located, state::Cluster::locate());
   if (!located.exists()) HELIUM_TRY(state::Cluster::open());  // This returns the error for a missing cluster.
   control::Engine engine;
+  control::use_engine_for_commands(engine);
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());
   state::Cluster& cluster = *borrowed;
   const DirWatch dir(cluster.dir());

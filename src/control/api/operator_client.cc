@@ -14,28 +14,10 @@
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "control/core/operations/command_operations.h"
 
 namespace helium::api {
 namespace {
-
-// While it exists, printed lines and log lines go to the control plane's log instead of the terminal.
-class OutputToControlLog {
- public:
-  explicit OutputToControlLog(const state::Cluster& cluster) {
-    const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
-    const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
-                                     O_CREAT | O_WRONLY | O_APPEND);
-    if (log) ::dup2(log->get(), STDERR_FILENO);
-  }
-  ~OutputToControlLog() {
-    output_to_log = was_output_to_log_;
-    ::dup2(terminal_.get(), STDERR_FILENO);
-  }
-
- private:
-  const Fd terminal_{::fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0)};
-  const bool was_output_to_log_ = std::exchange(output_to_log, true);
-};
 
 // Gives each unfinished operation of the project that the request names one attempt, as helium_control would.
 Status resume_project_operations(const state::Cluster& cluster, control::Engine& engine, const http::Request& request) {
@@ -53,13 +35,14 @@ Status resume_project_operations(const state::Cluster& cluster, control::Engine&
 
 Result<http::Response> request_as_operator(const std::string& method, const std::string& target,
                                            const std::string& body) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  if (control::control_daemon_responds(cluster)) {
+  const bool is_command = target.starts_with("/admin/");  // Its caller has found the daemon.
+  HELIUM_ASSIGN(const state::Cluster cluster, is_command ? state::Cluster::locate() : state::Cluster::open());
+  if (is_command || control::control_daemon_responds(cluster)) {
     Result<http::Response> response = control::call_control_daemon(cluster, method, target, body);
     if (!response && response.error().code == ErrorCode::kTimeout)
       return fail(ErrorCode::kTimeout, "helium_control stopped responding during the request",
                   "The request may have taken effect. Check that before you repeat it.");
-    if (response || response.error().code != ErrorCode::kUnavailable) return response;
+    if (response || is_command || response.error().code != ErrorCode::kUnavailable) return response;
   }
   HELIUM_ASSIGN(http::Target parsed, http::parse_target(target));
   http::Request request;
@@ -67,8 +50,8 @@ Result<http::Response> request_as_operator(const std::string& method, const std:
   request.path = std::move(parsed.path);
   request.query = std::move(parsed.query);
   request.body = body;
-  const OutputToControlLog redirection(cluster);
-  control::Engine engine(control::Engine::Mode::kCallingThread);
+  const control::LogToControlLog redirection(cluster);
+  control::Engine& engine = control::engine_for_commands();
   HELIUM_TRY(resume_project_operations(cluster, engine, request));
   return serve_admin(engine, request);
 }

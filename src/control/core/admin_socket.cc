@@ -6,10 +6,13 @@
 
 #include <cerrno>
 #include <future>
+#include <thread>
 
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "common/base/output.h"
+#include "node/daemons/front.h"
 
 namespace helium::control {
 namespace {
@@ -49,6 +52,32 @@ Result<http::Response> call_control_daemon(const state::Cluster& cluster, std::s
     if (!control_daemon_responds(cluster)) ::shutdown(socket.get(), SHUT_RDWR);  // This ends the request.
   }
   return response.get();
+}
+
+Status wait_for_control_daemon(const state::Cluster& cluster) {
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
+  for (; !control_daemon_responds(cluster); std::this_thread::sleep_for(Timeout(100))) {
+    if (std::chrono::steady_clock::now() > deadline)
+      return fail(ErrorCode::kUnavailable, "helium_control does not respond on this node",
+                  "Run 'helium start', or use another control node.");
+  }
+  return {};
+}
+
+LogToControlLog::LogToControlLog(const state::Cluster& cluster) {
+  if (output_to_log) return;
+  output_to_log = true;
+  terminal_ = Fd(::fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0));
+  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &node::Daemon::name)->files.log_file,
+                                   O_CREAT | O_WRONLY | O_APPEND);
+  if (log) ::dup2(log->get(), STDERR_FILENO);
+}
+
+LogToControlLog::~LogToControlLog() {
+  if (!terminal_) return;
+  output_to_log = false;
+  ::dup2(terminal_.get(), STDERR_FILENO);
 }
 
 }  // namespace helium::control

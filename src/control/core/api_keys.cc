@@ -21,6 +21,7 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   if (!key.source_user.empty()) out["source_user"] = key.source_user;
   if (!key.user.empty()) out["user"] = key.user;
   if (!key.organization.empty()) out["organization"] = key.organization;
+  if (key.runs_server_commands) out["runs_server_commands"] = true;
   if (!key.is_restricted()) return;
   // A reader that ignores `branches_of` must find no project, instead of granting the whole project.
   out["project"] = "restricted";
@@ -35,6 +36,7 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
   key.source_key = in.value("source_key", int64_t{0});
   key.source_user = in.value("source_user", "");
+  key.runs_server_commands = in.value("runs_server_commands", false);
   key.user = in.value("user", "");
   key.organization = in.value("organization", "");
   key.belongs_to_cluster = key.user.empty() && key.organization.empty();  // create_api_key() has checked that.

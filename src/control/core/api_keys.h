@@ -26,6 +26,7 @@ struct ApiKey {
   // The key ends with the key that has created it, and an organization's key also with its creator's role of an admin.
   int64_t source_key = 0;
   std::string source_user{};
+  bool runs_server_commands = false;  // Only a command can create such a key. See Permission::kServerCommand.
 
   bool is_restricted() const { return !branches_of.empty(); }
   bool has_expired(state::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }

@@ -11,9 +11,6 @@
 
 namespace helium::people {
 
-HELIUM_FIELDS(GroupMapping, group, organization, role)
-HELIUM_FIELDS(SsoSettings, issuer, client_id, client_secret, label, scopes, groups_claim, mappings)
-
 namespace {
 
 constexpr const char* kSsoKind = "sso";  // Also the id of the one document.

@@ -4,6 +4,7 @@
 #include "control/people/oidc.h"
 #include "control/people/sessions.h"
 #include "control/people/users.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
@@ -28,6 +29,8 @@ struct SsoSettings {
     return {issuer, client_id, client_secret, scopes, console_url + "/sign-in/sso"};
   }
 };
+HELIUM_FIELDS(GroupMapping, group, organization, role)
+HELIUM_FIELDS(SsoSettings, issuer, client_id, client_secret, label, scopes, groups_claim, mappings)
 
 Result<SsoSettings> load_sso_settings(const state::Cluster& cluster);
 // Takes the cluster lock. If the issuer or the mappings change, all users lose the roles that their groups gave, until

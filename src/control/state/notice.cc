@@ -16,8 +16,9 @@ thread_local bool has_notice = false;
 
 WaitNotice::WaitNotice(std::string what) {
   check_may_block("began slow work");
-  if (output_to_log || has_notice) return;
-  Result<std::thread> started = start_thread([this, what = std::move(what)] {
+  if (prints_to_log() || has_notice) return;
+  Result<std::thread> started = start_thread([this, what = std::move(what), receiver = output_receiver] {
+    output_receiver = receiver;
     MutexLock lock(mutex_);
     if (!changed_.wait_for(lock, std::chrono::seconds(1), [this]() REQUIRES(mutex_) { return is_done_; }))
       print_progress("Waiting for {} ...", what);

@@ -1,5 +1,5 @@
 // WaitNotice prints "Waiting for WHAT ..." once if it still exists after one second. Keep one in scope during a slow
-// call. It prints nothing in a daemon, or if its thread already has a WaitNotice, since the outer one describes the
+// call. It prints nothing to a log, or if its thread already has a WaitNotice, since the outer one describes the
 // work better.
 
 #pragma once

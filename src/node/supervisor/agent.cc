@@ -7,7 +7,6 @@
 #include "common/http/server.h"
 #include "common/process/process.h"
 #include "node/daemons/front.h"
-#include "node/daemons/leader/remote_command.h"
 #include "node/daemons/node_orders.h"
 #include "node/supervisor/compute_routes.h"
 #include "node/supervisor/lease_route.h"
@@ -53,7 +52,6 @@ Status serve_node() {
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   add_takeover_route(server);
   HELIUM_ASSIGN(const std::vector<PeriodicTask> compute_tasks, add_compute_routes(server));
-  if (own->has_role(state::NodeRole::kControl)) node::add_command_route(server);
   HELIUM_TRY(server.start(node::node_agent_address(cluster, *own)));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();

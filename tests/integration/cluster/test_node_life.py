@@ -202,11 +202,11 @@ def test_the_token_that_storage_sees_runs_nothing_on_a_node(cluster):
     """A storage daemon has its node's key, and receives the control plane's token with each request."""
     def status(token, port, path):
         with connect_with_key(secret_key_of(cluster.host), cluster.host, port) as (connection, _):
-            return exchange(connection, path, {"arguments": ["--version"]}, {"Authorization": f"Bearer {token}"}).status
+            return exchange(connection, path, {}, {"Authorization": f"Bearer {token}"}).status
 
-    for port, path in (7490, "/v1/command"), (7490, "/v1/compute_order"), (7481, "/v1/forward"):
+    for port, path in (7490, "/v1/compute_order"), (7481, "/v1/forward"):
         assert status(token_of(cluster.host, "control"), port, path) == 403
-    assert status(field_of(cluster.host.disk / ".helium/keys/holders/control", "operator-token"), 7490, "/v1/command") == 200
+    assert status(field_of(cluster.host.disk / ".helium/keys/holders/control", "operator-token"), 7490, "/v1/compute_order") == 200
 
 
 def test_commands_work_on_both_kinds_of_node_or_say_where_to_run(cluster):

@@ -16,7 +16,9 @@ def environment_of(pid):
 def test_an_endpoint_inherits_only_listed_variables(api):
     branch = api.project()
     branch.sql("SELECT 1")
-    api.cluster.helium("endpoint", "restart", branch.endpoint_id, env=SHELL)
+    api.cluster.helium("control", "stop")
+    api.cluster.helium("control", "start", env=SHELL)
+    api.cluster.helium("endpoint", "restart", branch.endpoint_id)
     with branch.admin() as admin:
         admin.execute("CREATE TEMP TABLE variables (line text); COPY variables FROM PROGRAM 'env'")
         of_postgres = dict(line.split("=", 1) for (line,) in admin.execute("TABLE variables"))

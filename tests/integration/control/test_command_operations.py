@@ -1,4 +1,4 @@
-"""Commands submit the API's operations. helium_control runs them if it is running, and otherwise the command does."""
+"""Commands submit the API's operations. helium_control runs a command if it is running, and otherwise `helium` does."""
 
 import concurrent.futures
 import contextlib
@@ -35,6 +35,15 @@ def daemon_logged(cluster, message, operation_id):
     return any(message in line and operation_id in line for line in (cluster.repo / "control.log").read_text().splitlines())
 
 
+def run_until_the_daemon_dies(cluster, step, *command):
+    cluster.kill("control")
+    cluster.start_control_to_crash(control_dies_at=step)
+    pid = cluster.pid("control")
+    assert "may have taken effect" in cluster.run(*command, check=False).stderr
+    wait_until(lambda: not pid_alive(pid))
+    cluster.helium("control", "start")
+
+
 def states(cluster):
     return {each["branch_name"]: each["state"] for each in json.loads(cluster.helium("timeline", "list", "--json"))}
 
@@ -65,7 +74,10 @@ def test_a_restore_works_while_an_application_keeps_reconnecting(api, dev):
 def test_the_daemon_finishes_the_operation_of_a_killed_command(api, dev):
     # The command's second step is the end of the commit that stores the operation, if the branch's roles are stored.
     api("GET", f"{dev.path}/roles")
+    api("POST", f"{dev.endpoint}/suspend")
+    api.cluster.kill("control")
     assert api.cluster.run(*reset_command(dev), check=False, env=failpoints.env(cli_dies_at_step=2)).returncode == -signal.SIGKILL
+    api.cluster.helium("control", "start")
     wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation", 0.2)
     assert dev.sql("TABLE t") == 1
 
@@ -76,8 +88,7 @@ def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
         return operation["action"], operation["endpoint_id"], operation["status"]
 
     def kill_after_storing(command, expected):
-        result = cluster.run("endpoint", command, name, check=False, env=failpoints.env(cli_dies_at_step=2))
-        assert result.returncode == -signal.SIGKILL
+        run_until_the_daemon_dies(cluster, "before endpoint command", "endpoint", command, name)
         wait_until(lambda: newest_operation()[2] != "running", 90, "the end of the operation", 0.1)
         assert newest_operation() == expected
 
@@ -100,14 +111,24 @@ def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
     assert [each.state() for each in (main, by_api, by_command)] == ["idle"] * 3
 
 
-def test_the_command_continues_where_the_daemon_died(api, dev):
+def test_an_interrupted_command_shows_its_progress_and_says_that_the_daemon_continues(api, main):
+    cluster = api.cluster
+    freeze(cluster.pid("pageserver"))
+    try:
+        with subprocess.Popen([cluster.bin / "helium", "tenant", "attach", main.project_id], stderr=subprocess.PIPE, text=True,
+                              env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)}) as command:
+            assert "Waiting for" in command.stderr.readline()
+            command.send_signal(signal.SIGINT)
+            assert "the server finishes" in command.stderr.read() and command.wait() == 1
+    finally:
+        os.kill(cluster.pid("pageserver"), signal.SIGCONT)
+    api.finish(api("GET", f"{main.project}/operations?limit=1"))
+
+
+def test_the_next_daemon_finishes_the_command_of_one_that_died(api, dev):
     cluster, before = api.cluster, dev.timelines()
-    cluster.kill("control")
-    cluster.start_control_to_crash(control_dies_at="after swap")
-    pid = cluster.pid("control")
-    cluster.helium(*reset_command(dev))
-    wait_until(lambda: not pid_alive(pid))
-    cluster.helium("control", "start")
+    run_until_the_daemon_dies(cluster, "after swap", *reset_command(dev))
+    wait_until(lambda: not cluster.status()["operations"], 60, "the end of the operation", 0.2)
     assert dev.sql("TABLE t") == 1 and len(dev.timelines() - before) == 1
 
 

@@ -81,6 +81,25 @@ def test_a_context_is_verified_and_private(api, remote):
     remote("context", "use", "prod")
 
 
+def test_the_operators_commands_work_remotely_only_with_a_key_for_them(api, remote, tmp_path):
+    assert "--server-commands" in remote.error("auth", "token")
+    key, operator = api.cluster.key("operator", "--server-commands"), Workstation(tmp_path)
+
+    def use(name, secret):
+        operator("context", "add", name, f"https://127.0.0.1:{api.cluster.api_port}", "--ca-file", ca_file(api), "--project", "shop", stdin=secret)
+
+    use("prod", key.key)
+    other = operator("tenant", "create", "--set-default").split()[1]
+    assert "Created timeline" in operator("timeline", "branch", "--branch-name", "trial")
+    assert "trial" in remote.names("branch", "list", "--project", "shop")  # The context's project comes before the server's.
+    assert "branch 'trial' of project 'shop'" in operator.error("timeline", "delete", "trial")
+    operator("timeline", "delete", "trial", "--yes")
+    operator("tenant", "delete", other, "--yes")
+    assert "works only on the server" in operator.error("timeline", "export", "--to", "x")
+    use("derived", key("POST", "/api_keys", {"key_name": "derived", "runs_server_commands": True})["key"])
+    assert "--server-commands" in operator.error("tenant", "list")
+
+
 @pytest.mark.long
 def test_branches_are_managed_by_name(remote):
     sql(remote.uri, "CREATE TABLE t AS SELECT 1 n")

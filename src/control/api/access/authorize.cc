@@ -109,6 +109,7 @@ AccessFacts facts_about_caller(const CallContext& call) {
   return {.is_authenticated = key.belongs_to_cluster || !key.organization.empty() || call.caller.user,
           .is_operator = is_operator(key, call.caller),
           .is_command_line = key.belongs_to_cluster && key.id == 0,
+          .runs_server_commands = key.runs_server_commands,
           .is_at_console = !call.caller.console_origin.empty(),
           .has_session = call.caller.session.has_value(),
           .is_read_only_key = key.is_read_only,

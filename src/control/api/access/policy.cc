@@ -81,7 +81,11 @@ Status decide_access(Permission permission, const AccessFacts& facts) {
       return deny("your address is not in the project's list of allowed addresses",
                   "Send the request from an address in allowed_ips.");
     case kUndo: return facts.is_restricted_key ? deny("a restricted key cannot request an undo") : Status();
-    case kServerCommand: return facts.is_command_line ? Status() : deny("only a command on the server can do this");
+    case kServerCommand:
+      return facts.is_command_line || facts.runs_server_commands
+                 ? Status()
+                 : deny("only a command on the server can do this",
+                        "From another machine, use a key of 'helium api-key create NAME --server-commands'.");
   }
   return deny("the permission is unknown");
 }

@@ -28,13 +28,13 @@ enum class Permission {
   kCopyBranch,     // Anyone, but only an admin for a protected branch whose project forbids copies.
   kReadRows,       // Like kCopyBranch, and only from the project's allowed addresses.
   kUndo,           // Anyone but a restricted key.
-  kServerCommand,  // Only the command line on the server, and not even the operator's key.
+  kServerCommand,  // Only the command line on the server, and a key that was created with --server-commands.
 };
 
 // With the default values, everything is denied.
 struct AccessFacts {
   // The caller.
-  bool is_authenticated = false, is_operator = false, is_command_line = false;
+  bool is_authenticated = false, is_operator = false, is_command_line = false, runs_server_commands = false;
   bool is_at_console = false, has_session = false;
   bool is_read_only_key = false, is_project_key = false, is_restricted_key = false, is_expiring_key = false;
 

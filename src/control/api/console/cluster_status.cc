@@ -4,7 +4,7 @@
 #include "common/object_store/open_store.h"
 #include "control/api/call.h"
 #include "control/api/console/background.h"
-#include "control/api/console/node_overview.h"
+#include "control/controller/node_overview.h"
 #include "control/api/views.h"
 #include "control/backup/state_upload.h"
 #include "control/clients/health_check.h"
@@ -81,9 +81,9 @@ json cluster_operation_views(const state::Cluster& cluster) {
   return views;
 }
 
-json node_views(const NodeOverview& overview) {
+json node_views(const controller::NodeOverview& overview) {
   json views = json::array();
-  for (const NodeSummary& each : overview.nodes) {
+  for (const controller::NodeSummary& each : overview.nodes) {
     views.push_back({{"name", each.config.name},
                      {"address", each.config.host},
                      {"zone", each.config.zone},
@@ -99,15 +99,15 @@ json node_views(const NodeOverview& overview) {
   return views;
 }
 
-json node_finding_views(const NodeOverview& overview) {
+json node_finding_views(const controller::NodeOverview& overview) {
   json views = json::array();
-  for (const NodeFinding& each : overview.findings)
+  for (const controller::NodeFinding& each : overview.findings)
     views.push_back({{"is_problem", each.is_problem}, {"text", each.text}});
   return views;
 }
 
 json describe_cluster(Call& call) {
-  const NodeOverview overview = fetch_node_overview(call.cluster.config);
+  const controller::NodeOverview overview = controller::fetch_node_overview(call.cluster.config);
   const clients::StorageHealth health = clients::check_storage_health(call.cluster.config);
   return {{"id", call.cluster.config.cluster_id},
           {"version", HELIUM_VERSION},

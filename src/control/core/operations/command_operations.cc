@@ -6,11 +6,11 @@
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/admin_socket.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
 #include "control/state/notice.h"
 #include "control/state/work_lock.h"
+#include "common/base/failpoint.h"
 
 namespace helium::control {
 namespace {
@@ -28,24 +28,15 @@ std::string describe_wait(const state::ClusterConfig& config, const Operation& o
   return fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline->pg_version);
 }
 
-Result<Operation> attempt_in_daemon(const state::Cluster& cluster, const Operation& operation) {
-  if (!control_daemon_responds(cluster)) return fail(ErrorCode::kUnavailable, "helium_control does not respond");
-  HELIUM_ASSIGN(const http::Response response, call_control_daemon(cluster, "POST", "/operations/" + operation.id));
-  return decode_operation(response.body);
-}
-
 // Runs a stored operation to its end. The caller must hold its submitter lock.
-Result<RanIn> run_stored_operation(state::Cluster& cluster, Engine& engine, const Operation& operation) {
-  if (!operation.is_open()) return RanIn::kThisProcess;
+Status run_stored_operation(state::Cluster& cluster, const Operation& operation) {
+  if (!operation.is_open()) return {};
   const state::WaitNotice notice(describe_wait(cluster.config, operation));
-  Result<Operation> result = attempt_in_daemon(cluster, operation);
-  const RanIn ran_in = result ? RanIn::kControlDaemon : RanIn::kThisProcess;
-  // If the daemon has died, this continues at the step that it had reached.
-  if (!result) result = engine.attempt(operation);
+  const Result<Operation> result = engine_for_commands().attempt(operation);
   HELIUM_TRY(cluster.refresh());
   HELIUM_TRY(result);
   if (result->has_failed) return fail(result->error);
-  if (!result->is_open()) return ran_in;
+  if (!result->is_open()) return {};
   return fail(clients::add_hint(result->error, "The change stays unfinished. Run 'helium start' to finish it."));
 }
 
@@ -92,8 +83,7 @@ Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant
     const Result<Operation> current = load_operation(cluster, operation->id);
     if (!lock || !current || !current->is_open()) continue;  // Its command is still running, or has just finished.
     if (!current->is_process_command() || current->steps.front().kind == StepKind::kSuspend) print_resumed(*current);
-    Engine engine(Engine::Mode::kCallingThread);
-    const Result<RanIn> done = run_stored_operation(cluster, engine, *current);
+    const Status done = run_stored_operation(cluster, *current);
     // An interrupted start normally ends as failed, which is no error of the current command.
     if (!done && !current->is_process_command()) keep_first_error(first_error, fail(done.error()));
   }
@@ -117,26 +107,35 @@ Status finish_creations_without_operation(state::Cluster& cluster, const TenantI
       print_resumed(operation);
       return {};
     };
-    if (const Result<RanIn> done = run_command_operation(cluster, {.tenant = tenant_id}, plan); !done)
+    if (const Status done = run_command_operation(cluster, {.tenant = tenant_id}, plan); !done)
       keep_first_error(first_error, fail(done.error()));
   }
   return first_error;
 }
 
+Engine* daemon_engine = nullptr;
+
 }  // namespace
 
-Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan) {
+void use_engine_for_commands(Engine& engine) { daemon_engine = &engine; }
+
+Engine& engine_for_commands() {
+  if (daemon_engine != nullptr) return *daemon_engine;
+  static auto* const own = new Engine(Engine::Mode::kCallingThread);
+  return *own;
+}
+
+Status run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan) {
   operation.id = uuid_from_seed(hex(random_id_bytes()));
   operation.is_command = true;
   if (operation.action.empty()) operation.action = "apply_config";
   HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, submitter_lock_name(operation.id)));
-  Engine engine(Engine::Mode::kCallingThread);
   const TenantId tenant = operation.tenant;
   const Status submitted = retry_while_busy(cluster, tenant, [&]() -> Status {
-    HELIUM_ASSIGN(operation, engine.submit(cluster, operation, plan));
+    HELIUM_ASSIGN(operation, engine_for_commands().submit(cluster, operation, plan));
     return {};
   });
-  if (submitted) return run_stored_operation(cluster, engine, operation);
+  if (submitted) return run_stored_operation(cluster, operation);
   (void)cluster.load();  // Discard the changes of the plan.
   return fail(submitted.error());
 }
@@ -159,8 +158,9 @@ Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, co
     HELIUM_TRY(clients::find_tenant(cluster.config, to_string(endpoint.tenant)));
     return {};
   };
-  if (lock) (void)Engine(Engine::Mode::kCallingThread).submit(cluster, operation, check_tenant);
+  if (lock) (void)engine_for_commands().submit(cluster, operation, check_tenant);
   HELIUM_TRY(cluster.refresh());
+  hit_failpoint(Failpoint::kControlDiesAt, "before endpoint command");
   const Status outcome = work();
   if (!load_operation(cluster, operation.id)) return outcome;
   // If this commit fails, the operation is resumed later and finds its work done.

@@ -1,8 +1,8 @@
 // Submits the operations of `helium` commands, and waits for them (docs/decisions/0028-commands-submit-operations.md).
 //
-// A command plans and stores its operation with Engine::submit(), as an API request does. helium_control then runs the
-// steps if it responds. Otherwise the command runs them itself. The functions block and reload the cluster. The caller
-// must not hold the cluster lock.
+// A command plans and stores its operation with Engine::submit(), as an API request does. It then runs the steps on its
+// own thread, so that its user sees what they print. The functions block and reload the cluster. The caller must not
+// hold the cluster lock.
 #pragma once
 
 #include "control/core/operations/engine.h"
@@ -10,13 +10,14 @@
 
 namespace helium::control {
 
-// Who ran the steps. In helium_control, the lines that they print go to its log instead of the command's output.
-enum class RanIn { kThisProcess, kControlDaemon };
+// helium_control sets its engine before it serves commands. Another process gets one of its own.
+void use_engine_for_commands(Engine& engine);
+Engine& engine_for_commands();
 
 // Submits the operation and waits until it has ended. If another process is working on a conflicting operation, waits
 // for that one first, so `plan` may be called several times. If a step fails with a temporary error, returns that error
 // and leaves the operation open, to be resumed later.
-Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan);
+Status run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan);
 
 // Stores the operation of `helium endpoint start`, `stop` or `restart`, calls `work`, and stores and returns its
 // result. `steps` are kSuspend, kStart or both. They run only if the command is interrupted, because `work` has

@@ -71,7 +71,7 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     // anyway.
     if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
     publish_operation(cluster, operation);
-    if (mode_ == Mode::kBackground) schedule(operation);
+    if (mode_ == Mode::kBackground && !operation.is_command) schedule(operation);
   }));
   return operation;
 }
@@ -81,7 +81,7 @@ Result<Operation> Engine::await(const state::Cluster& cluster, const Operation& 
   if (mode_ == Mode::kCallingThread) {
     const auto deadline = std::chrono::steady_clock::now() + timeout;
     for (Operation current = operation;; std::this_thread::sleep_for(retry_backoff(current))) {
-      HELIUM_ASSIGN(current, attempt_on_calling_thread(current));
+      HELIUM_ASSIGN(current, attempt(current));
       if (!current.is_open() || std::chrono::steady_clock::now() >= deadline) return current;
     }
   }
@@ -91,30 +91,11 @@ Result<Operation> Engine::await(const state::Cluster& cluster, const Operation& 
   return load_operation(cluster, operation.id);
 }
 
-Result<Operation> Engine::attempt(const Operation& operation) {
-  if (!operation.is_open()) return operation;
-  if (mode_ == Mode::kCallingThread) return attempt_on_calling_thread(operation);
-  MutexLock lock(mutex_);
-  const bool is_new = !jobs_.contains(operation.id);
-  const std::shared_future<Operation> future = jobs_[operation.id].future;
-  const uint64_t failed_before = jobs_[operation.id].failed_attempts;
-  lock.unlock();
-  if (is_new) start_job(operation);
-  while (future.wait_for(kAttemptPollInterval) == std::future_status::timeout) {
-    const MutexLock poll_lock(mutex_);
-    const auto job = jobs_.find(operation.id);
-    if (job == jobs_.end() || job->second.failed_attempts == failed_before) continue;
-    Operation unfinished = operation;
-    unfinished.error = job->second.last_error;
-    return unfinished;
-  }
-  return future.get();
-}
-
-Result<Operation> Engine::attempt_on_calling_thread(Operation operation) {
+Result<Operation> Engine::attempt(Operation operation) {
   while (true) {
     const Result<bool> has_run = run_steps(operation);
     if (!has_run) operation.error = has_run.error();
+    if (!operation.is_open() && mode_ == Mode::kBackground) count_ended(operation);
     if (has_run.value_or(true)) return operation;
     std::this_thread::sleep_for(kAttemptPollInterval);
   }
@@ -138,12 +119,8 @@ Status Engine::resume(const state::Cluster& cluster) {
 
 bool Engine::schedule(const Operation& operation) {
   if (const MutexLock lock(mutex_); !jobs_.try_emplace(operation.id).second) return false;
-  start_job(operation);
-  return true;
-}
-
-void Engine::start_job(const Operation& operation) {
   workers_.submit(worker_share(operation), [this, operation] { run(operation); });
+  return true;
 }
 
 void Engine::retry_due() {
@@ -237,6 +214,16 @@ Result<bool> Engine::run_steps(Operation& operation) {
   return true;
 }
 
+void Engine::count_ended(const Operation& operation) {
+  log::info(operation.has_failed ? "operation failed" : "operation finished", {{"operation", operation.id},
+                                                                               {"action", operation.action},
+                                                                               {"tenant", operation.tenant},
+                                                                               {"branch", operation.branch_id},
+                                                                               {"error", operation.error}});
+  const MutexLock lock(mutex_);
+  ++(operation.has_failed ? counts_.failed : counts_.finished);
+}
+
 void Engine::run(Operation operation) {
   const std::string previous_error = operation.error.full_text();
   const Result<bool> has_run = run_steps(operation);
@@ -245,19 +232,11 @@ void Engine::run(Operation operation) {
     if (!has_run && previous_error != operation.error.full_text())
       log::warn("operation will be retried", {{"operation", operation.id}, {"error", operation.error}});
     const MutexLock lock(mutex_);
-    Job& job = jobs_[operation.id];
-    job.failed_attempts += !has_run;
-    job.last_error = operation.error;
     retry_queue_.emplace(std::chrono::steady_clock::now() + retry_backoff(operation), operation);
     return;
   }
-  log::info(operation.has_failed ? "operation failed" : "operation finished", {{"operation", operation.id},
-                                                                               {"action", operation.action},
-                                                                               {"tenant", operation.tenant},
-                                                                               {"branch", operation.branch_id},
-                                                                               {"error", operation.error}});
+  count_ended(operation);
   const MutexLock lock(mutex_);
-  ++(operation.has_failed ? counts_.failed : counts_.finished);
   jobs_.extract(operation.id).mapped().promise.set_value(operation);
 }
 

@@ -37,15 +37,16 @@ class Engine {
   Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
 
   // submit() calls `plan` under the cluster lock to modify the loaded cluster and fill in the operation. It then
-  // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
-  // instead.
+  // stores both and starts the steps, unless they are a command's. If an operation with the same id already exists,
+  // submit() returns that one instead.
   using Planner = std::function<Status(Operation&, state::Instant now)>;
   Result<Operation> submit(state::Cluster& cluster, Operation operation, const Planner& plan);
   // Waits until the operation ends or the timeout passes, and returns its state at that time.
   Result<Operation> await(const state::Cluster& cluster, const Operation& operation, Timeout timeout);
 
-  // Runs the operation until it ends or an attempt fails, and returns its state. If it is still open, `error` says why.
-  Result<Operation> attempt(const Operation& operation);
+  // Runs the operation on this thread until it ends or an attempt fails, and returns its state. If it is still open,
+  // `error` says why.
+  Result<Operation> attempt(Operation operation);
 
   // Resumes the open operations that no process is responsible for. Only for kBackground.
   Status resume(const state::Cluster& cluster);
@@ -65,15 +66,12 @@ class Engine {
   struct Job {
     std::promise<Operation> promise;
     std::shared_future<Operation> future = promise.get_future().share();
-    uint64_t failed_attempts = 0;
-    Error last_error;
   };
   // Runs steps until the operation ends or one fails, and updates `operation`. Returns false without running any if
   // another process is running the operation.
   Result<bool> run_steps(Operation& operation);
-  Result<Operation> attempt_on_calling_thread(Operation operation);
   bool schedule(const Operation& operation);  // Returns false if the operation already has a job.
-  void start_job(const Operation& operation);
+  void count_ended(const Operation& operation);
   void run(Operation operation);
   // The outcome of a step whose side effect has run. Outcomes are committed to control.db in batches, so the step's
   // thread waits until either it or another thread has committed this one.

@@ -4,7 +4,6 @@
 #include <nlohmann/json.hpp>
 #include <vector>
 
-#include "cli/commands/commands.h"
 #include "common/base/output.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
@@ -13,8 +12,9 @@
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 // Returns the branch and all its descendants.
@@ -29,8 +29,7 @@ std::vector<const state::TimelineConfig*> branch_and_descendants(const state::Te
 
 }  // namespace
 
-Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status rebuild_timeline(state::Cluster& cluster, const std::string& branch_name, const std::string& tenant_id) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* root, clients::find_branch(*tenant, branch_name));
   const std::vector<const state::TimelineConfig*> branches = branch_and_descendants(*tenant, *root);
@@ -67,4 +66,4 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   return {};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -1,15 +1,15 @@
 // Implements `endpoint status`, which prints an agent's state, cache, storage and backpressure.
 
-#include "cli/commands/commands.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 using nlohmann::json;
@@ -152,8 +152,7 @@ void print_endpoint_status(json status) {
 
 }  // namespace
 
-Status endpoint_status(const std::string& name, bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+Status endpoint_status(state::Cluster& cluster, const std::string& name, bool as_json) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
   const json status = status_of(cluster, endpoint);
   if (as_json)
@@ -163,4 +162,4 @@ Status endpoint_status(const std::string& name, bool as_json) {
   return {};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -1,38 +1,45 @@
-// Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`, and `helium endpoint move`.
+// Implements `helium node list`, `drain`, `undrain` and `remove`, `helium endpoint move` and `helium cluster finalize`.
 
 #include <algorithm>
+#include <filesystem>
+#include <fmt/format.h>
+#include <optional>
 #include <set>
+#include <string>
 #include <thread>
 
-#include "cli/nodes/local_node.h"
-#include "cli/nodes/node_commands.h"
-#include "cli/text.h"
+#include "common/base/ids.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
-#include "control/api/console/node_overview.h"
+#include "control/admin/commands.h"
+#include "control/admin/text.h"
+#include "control/backup/state_upload.h"
+#include "control/controller/node_overview.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
+#include "control/nodes/releases.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
+#include "control/state/etcd/external.h"
 #include "control/state/etcd/replica.h"
+#include "control/state/etcd/state_log.h"
 #include "control/state/keys.h"
 #include "control/state/notice.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_trust.h"
 #include "node/daemons/node_orders.h"
+#include "control/admin/nodes.h"
+#include "control/admin/dispatch.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 constexpr Timeout kNodePollInterval{250};
-
-Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name) {
-  HELIUM_TRY(check_has_network(cluster));
-  return nodes::find_node_by_name(cluster.config, name);
-}
 
 Result<state::NodeId> set_node_status(state::Cluster& cluster, const std::string& name, state::NodeStatus status) {
   state::NodeId id = 0;
@@ -50,7 +57,7 @@ Result<placement::PlacementStatus> fetch_current_placement(const state::Cluster&
   HELIUM_ASSIGN(const state::Revision revision, cluster.state().records().revision());
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
   for (; std::chrono::steady_clock::now() < deadline; std::this_thread::sleep_for(kNodePollInterval)) {
-    const Result<placement::PlacementStatus> status = api::fetch_placement_status(cluster.config);
+    const Result<placement::PlacementStatus> status = controller::fetch_placement_status(cluster.config);
     if (!status && state::etcd::is_replica(cluster.dir())) continue;  // The leader may be changing.
     if (!status)
       return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + status.error().message,
@@ -86,6 +93,7 @@ Status wait_until_drained(const state::Cluster& cluster, state::NodeId id) {
     if (printed.insert(text).second) print_progress("{} ...", text);
   };
   for (;; std::this_thread::sleep_for(kNodePollInterval)) {
+    HELIUM_TRY(check_not_interrupted());
     HELIUM_ASSIGN(const placement::PlacementStatus status, fetch_current_placement(cluster));
     HELIUM_ASSIGN(const placement::NodePlacement node, placement_of(status, id));
     if (!node.is_draining) return fail(ErrorCode::kExists, "another command has ended the drain");
@@ -125,7 +133,7 @@ void wait_for_other_leader(const state::Cluster& cluster) {
 
 Status check_control_keeps_majority(const state::Cluster& cluster, const state::NodeConfig& removed) {
   size_t others = 0, up = 0;
-  for (const api::NodeSummary& each : api::fetch_node_overview(cluster.config).nodes) {
+  for (const controller::NodeSummary& each : controller::fetch_node_overview(cluster.config).nodes) {
     if (each.config.id == removed.id || !each.config.has_role(state::NodeRole::kControl)) continue;
     ++others;
     up += each.health == "up";
@@ -136,18 +144,12 @@ Status check_control_keeps_majority(const state::Cluster& cluster, const state::
               "Start the other control nodes, or remove those that are lost first.");
 }
 
-Status request_renewal(const state::Cluster& cluster, const state::NodeConfig& node) {
-  if (node.id != cluster.config.own_node) {
-    HELIUM_TRY(check_has_control_role(cluster.config, "helium node renew-key " + node.name));
-    HELIUM_TRY(http::expect_ok(http::request({node.host, node.port}, "POST", "/v1/renew_key")));
-    return {};
-  }
-  if (!node::find_daemon(node::node_agent_daemon(cluster)))
-    return fail(ErrorCode::kUnavailable, "this node is not running", "Run 'helium start'.");
-  return node::request_key_renewal(cluster);
-}
-
 }  // namespace
+
+Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_TRY(check_has_network(cluster));
+  return nodes::find_node_by_name(cluster.config, name);
+}
 
 Status check_has_network(const state::Cluster& cluster) {
   if (cluster.config.has_network()) return {};
@@ -155,9 +157,15 @@ Status check_has_network(const state::Cluster& cluster) {
               "Run 'helium cluster enable' to give this machine one.");
 }
 
-nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
+void warn_of_outdated_nodes(state::Cluster& cluster) {
+  if (const Status applied = nodes::wait_for_nodes(cluster, std::chrono::seconds(10)); !applied)
+    print_progress("warning: {}. Each node applies it when it reaches the control plane again.",
+                   applied.error().message);
+}
+
+nlohmann::json nodes_as_json(const controller::NodeOverview& overview) {
   nlohmann::json list = nlohmann::json::array();
-  for (const api::NodeSummary& each : overview.nodes) {
+  for (const controller::NodeSummary& each : overview.nodes) {
     list.push_back(each.config);
     list.back().update({{"health", each.health},
                         {"is_leader", each.is_leader},
@@ -170,12 +178,12 @@ nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
   return list;
 }
 
-std::string nodes_as_table(const api::NodeOverview& overview) {
+std::string nodes_as_table(const controller::NodeOverview& overview) {
   std::vector<std::vector<std::string>> rows;
   std::set<std::string> releases;
-  for (const api::NodeSummary& each : overview.nodes) releases.insert(each.release());
+  for (const controller::NodeSummary& each : overview.nodes) releases.insert(each.release());
   releases.erase("");
-  for (const api::NodeSummary& each : overview.nodes) {
+  for (const controller::NodeSummary& each : overview.nodes) {
     const auto count = [&](uint64_t number) { return each.placement.id == 0 ? "-" : std::to_string(number); };
     const state::NodeConfig& node = each.config;
     rows.push_back({node.name, node.host, node.zone,
@@ -187,16 +195,14 @@ std::string nodes_as_table(const api::NodeOverview& overview) {
   return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "RUNNING", "STATE"}, rows);
 }
 
-Status list_nodes(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+Status list_nodes(state::Cluster& cluster, bool as_json) {
   HELIUM_TRY(check_has_network(cluster));
-  const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
+  const controller::NodeOverview overview = controller::fetch_node_overview(cluster.config);
   print_to(stdout, "{}", as_json ? nodes_as_json(overview).dump(2) + "\n" : nodes_as_table(overview));
   return {};
 }
 
-Status drain_node(const std::string& name, bool waits) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status drain_node(state::Cluster& cluster, const std::string& name, bool waits) {
   HELIUM_ASSIGN(const state::NodeId id, set_node_status(cluster, name, state::NodeStatus::kDraining));
   if (!waits) {
     print_line("Node '{}' is draining. Run 'helium node list' to see the progress.", name);
@@ -209,15 +215,13 @@ Status drain_node(const std::string& name, bool waits) {
   return {};
 }
 
-Status undrain_node(const std::string& name) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status undrain_node(state::Cluster& cluster, const std::string& name) {
   HELIUM_TRY(set_node_status(cluster, name, state::NodeStatus::kActive));
   print_line("Node '{}' takes data again.", name);
   return {};
 }
 
-Status move_endpoint_to_node(const std::string& endpoint, const std::string& node_name) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status move_endpoint_to_node(state::Cluster& cluster, const std::string& endpoint, const std::string& node_name) {
   HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, node_name));
   {
     const state::WaitNotice notice("the endpoint's transactions to end, and for its start");
@@ -228,8 +232,7 @@ Status move_endpoint_to_node(const std::string& endpoint, const std::string& nod
   return {};
 }
 
-Status remove_node_command(const std::string& name, bool is_forced) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status remove_node(state::Cluster& cluster, const std::string& name, bool is_forced) {
   HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, name));
   if (!is_forced && node.id != cluster.config.own_node) HELIUM_TRY(check_is_drained(cluster, node));
   HELIUM_TRY(cluster.refresh());
@@ -251,35 +254,36 @@ Status remove_node_command(const std::string& name, bool is_forced) {
   return {};
 }
 
-Status renew_node_key(const std::string& name) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_network(cluster));
-  HELIUM_TRY(node::check_not_removed(cluster));
-  HELIUM_ASSIGN(
-      const state::NodeConfig before,
-      find_named_node(cluster, name.empty() ? cluster.config.find_node(cluster.config.own_node)->name : name));
-  HELIUM_TRY(request_renewal(cluster, before));
-  print_progress("Waiting until all nodes accept the new key of node '{}' ...", before.name);
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
-  for (; std::chrono::steady_clock::now() < deadline; std::this_thread::sleep_for(kNodePollInterval)) {
-    HELIUM_TRY(cluster.refresh());
-    HELIUM_ASSIGN(const state::NodeConfig current, find_named_node(cluster, before.name));
-    if (std::ranges::count(current.keys, before.keys.front()) > 0) continue;
-    if (cluster.config.runs_role(state::NodeRole::kControl)) {
-      HELIUM_TRY(state::publish_trust(cluster));
-      warn_of_outdated_nodes(cluster);
-    }
-    print_line("Node '{}' has a new key, and its old key is revoked.", before.name);
+Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
+  if (!config.has_network()) return {};
+  return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
+              "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
+}
+
+Status finalize_upgrade(state::Cluster& cluster) {
+  if (!cluster.config.has_network()) {
+    print_line("This cluster runs on one machine, where an upgrade is final at once.");
     return {};
   }
-  return fail(ErrorCode::kTimeout, fmt::format("node '{}' still uses its old key", before.name),
-              "The renewal continues by itself when all nodes are up. Run 'helium node list' on a control node.");
+  const Result<nodes::RecentReports> reports = controller::fetch_recent_reports(cluster.config);
+  if (!reports)
+    return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + reports.error().message,
+                "Run 'helium start', and then this command again.");
+  uint32_t before = 0;
+  // The check runs under the lock, so that a node which has just joined is not overlooked.
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(const uint32_t version, nodes::version_to_finalize(config, *reports, state::own_release()));
+    before = config.cluster_version;
+    config.cluster_version = std::max(before, version);
+    return {};
+  }));
+  // A restore with the previous release must refuse the cluster too.
+  if (const Status uploaded = backup::upload_state(cluster); !uploaded)
+    return fail(ErrorCode::kUnavailable, uploaded.error().message, "Run the same command again.");
+  warn_of_outdated_nodes(cluster);
+  print_line("The upgrade to Helium {} {} final. The cluster version is {}.", state::own_release().name,
+             before == cluster.config.cluster_version ? "was already" : "is now", cluster.config.cluster_version);
+  return {};
 }
 
-void warn_of_outdated_nodes(state::Cluster& cluster) {
-  if (const Status applied = nodes::wait_for_nodes(cluster, std::chrono::seconds(10)); !applied)
-    print_progress("warning: {}. Each node applies it when it reaches the control plane again.",
-                   applied.error().message);
-}
-
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -1,7 +1,5 @@
 // Implements `helium cluster isolate`.
 
-#include "cli/prompt.h"
-#include "cli/settings/config_commands.h"
 #include "common/base/output.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/compute_stop.h"
@@ -15,8 +13,10 @@
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
+#include "control/admin/changes.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 constexpr Timeout kIsolationStepTimeout = std::chrono::seconds(30);
@@ -71,8 +71,9 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   return cluster.config.nodes.size() > 1 ? nodes::wait_for_nodes(cluster, kIsolationStepTimeout) : Status();
 }
 
-Status isolate_cluster() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+}  // namespace
+
+Status isolate_cluster(state::Cluster& cluster, const Confirmation& confirmed) {
   if (!cluster.config.isolation.enabled) {
     state::ClusterConfig planned = cluster.config;
     HELIUM_TRY(turn_isolation_on(planned));
@@ -85,11 +86,8 @@ Status isolate_cluster() {
     const std::string effects =
         "Sandboxes cannot be turned off again. They block outgoing connections, and each reserves memory and "
         "disk space, so fewer endpoints may fit. See docs/operations/isolation.md.";
-    if (is_interactive()) print_progress("{}", effects);
-    Status confirmed =
-        confirm_permanent_deletion("the rows of all unlogged tables, and the logs and TCP ports of all endpoints");
-    if (!confirmed && !is_interactive()) confirmed.error().hint += " " + effects;
-    HELIUM_TRY(confirmed);
+    HELIUM_TRY(check_deletion_is_confirmed(
+        confirmed, "the rows of all unlogged tables, and the logs and TCP ports of all endpoints", effects));
     HELIUM_TRY(stop_endpoints_and_isolate(cluster));
   }
   print_line("Each endpoint now starts in its own sandbox.");
@@ -98,14 +96,4 @@ Status isolate_cluster() {
   return {};
 }
 
-}  // namespace
-
-void add_isolate_command(CommandLine& line) {
-  add_deletion_flag(
-      add_action(line, *line.app.get_subcommand("cluster"), "isolate",
-                 "Run each endpoint in its own sandbox from now on. This stops all endpoints, and empties "
-                 "their unlogged tables. See docs/operations/isolation.md.",
-                 isolate_cluster));
-}
-
-}  // namespace helium::cli
+}  // namespace helium::admin

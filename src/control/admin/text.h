@@ -9,7 +9,7 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 
-namespace helium::cli {
+namespace helium::admin {
 
 // Formats a table whose columns are as wide as their widest cell. There is one space before the first column, two
 // between columns, and none at the end of a line. Every row must have as many cells as the header.
@@ -33,4 +33,4 @@ struct TreeEntry {
 // root.
 std::string format_timeline_tree(const std::vector<TreeEntry>& entries);
 
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -5,9 +5,8 @@
 #include <algorithm>
 #include <map>
 
-#include "cli/commands/changes.h"
-#include "cli/commands/commands.h"
-#include "cli/text.h"
+#include "control/admin/changes.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
@@ -28,8 +27,9 @@
 #include "control/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/agents.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 using nlohmann::json;
@@ -141,9 +141,8 @@ Status destroy_stopped_endpoint(state::Cluster& cluster, const control::Endpoint
   };
   const bool has_tenant = cluster.config.find_tenant(endpoint.tenant) != nullptr;
   if (has_tenant) {
-    const Result<control::RanIn> ran_in = change_tenant(cluster, endpoint.tenant, plan);
-    if (ran_in == control::RanIn::kControlDaemon) print_line("endpoint {} destroyed", endpoint.name);
-    if (ran_in || ran_in.error().code != ErrorCode::kNoSpace) return ran_in ? Status() : fail(ran_in.error());
+    const Status done = change_tenant(cluster, endpoint.tenant, plan);
+    if (done || done.error().code != ErrorCode::kNoSpace) return done;
   }
   // An operation can be stored neither without a tenant nor on a full disk, where this command is a way to free space.
   return control::remove_endpoints(cluster, {endpoint});
@@ -232,8 +231,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   return {};
 }
 
-Status set_endpoint(const EndpointSetOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) {
   HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + options.name));
   HELIUM_ASSIGN(control::Endpoint before, control::load_endpoint(cluster, options.name));
   HELIUM_TRY(prepare_tenant(cluster, to_string(before.tenant)));
@@ -293,8 +291,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
   return print_restart_note_if_running(cluster, before);
 }
 
-Status start_endpoint(const std::string& name, bool take_over, control::CacheStartOptions cache_options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status start_endpoint(state::Cluster& cluster, const std::string& name, bool take_over,
+                      control::CacheStartOptions cache_options) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
   if (take_over && !endpoint.is_primary()) {
     return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
@@ -308,8 +306,7 @@ Status start_endpoint(const std::string& name, bool take_over, control::CacheSta
   });
 }
 
-Status start_all_endpoints() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status start_all_endpoints(state::Cluster& cluster) {
   // The name of the primary endpoint to start on each branch: the one that ran last, or else the first by name.
   std::map<TimelineId, std::string> chosen;
   std::vector<std::string> names;
@@ -338,8 +335,7 @@ Status start_all_endpoints() {
   return control::start_endpoints(cluster, names);
 }
 
-Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status stop_endpoint(state::Cluster& cluster, const std::string& name, node::StopMode mode, bool destroy) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
   const auto stop = [&] {
     // Save the PostgreSQL roles in control.db while the server can still be queried. A later restore of the branch
@@ -363,8 +359,8 @@ Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy)
   });
 }
 
-Status restart_endpoint(const std::string& name, node::StopMode mode, control::CacheStartOptions cache_options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status restart_endpoint(state::Cluster& cluster, const std::string& name, node::StopMode mode,
+                        control::CacheStartOptions cache_options) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
   // Unlike `endpoint stop`, a restart does not clear the endpoint's autostart flag. If the start below fails, the next
   // 'helium start' therefore tries to start the endpoint again.
@@ -379,8 +375,21 @@ Status restart_endpoint(const std::string& name, node::StopMode mode, control::C
                                       restart);
 }
 
-Status list_endpoints(const std::string& tenant_id, bool as_json) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+// The names of endpoints are unique in the cluster, so a project only restricts them. An empty name means all
+// endpoints.
+Status check_endpoint_is_in(state::Cluster& cluster, const std::string& project, const std::string& name) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, project));
+  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  if (name.empty() && cluster.config.tenants.size() > 1) {
+    return fail(ErrorCode::kInvalid, fmt::format("--all covers all projects, but project '{}' is selected", project),
+                "Name an endpoint, or leave out --project and unset HELIUM_PROJECT.");
+  }
+  if (!endpoint || endpoint->tenant == tenant->id) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' does not belong to project '{}'", name, project),
+              fmt::format("If you mean it, pass --project {}.", to_string(endpoint->tenant)));
+}
+
+Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, bool as_json) {
   std::optional<TenantId> only;
   if (!tenant_id.empty()) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
@@ -423,4 +432,4 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
   return {};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

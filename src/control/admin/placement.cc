@@ -1,18 +1,14 @@
 // Implements `helium cluster placement`.
 
-#include "cli/arguments.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/http/client.h"
 #include "control/controller/records.h"
+#include "control/admin/commands.h"
+#include "control/admin/nodes.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
-
-struct PlacementOptions {
-  std::string replace_after, return_delay, failover_window;
-  bool pause = false, resume = false, as_json = false;
-};
 
 Status change_placement_time(const std::string& text, uint64_t& seconds) {
   if (text.empty()) return {};
@@ -20,6 +16,8 @@ Status change_placement_time(const std::string& text, uint64_t& seconds) {
   if (seconds > 365 * 86400) return fail(ErrorCode::kInvalid, fmt::format("'{}' is longer than a year", text));
   return {};
 }
+
+}  // namespace
 
 Status configure_placement(state::Cluster& cluster, const PlacementOptions& options) {
   HELIUM_TRY(check_has_network(cluster));
@@ -51,24 +49,4 @@ Status configure_placement(state::Cluster& cluster, const PlacementOptions& opti
   return {};
 }
 
-}  // namespace
-
-void add_placement_command(CommandLine& line) {
-  static PlacementOptions options;
-  CLI::App* command = add_action(line, *line.app.get_subcommand("cluster"), "placement",
-                                 "Show or change how a cluster on several machines reacts to failures.",
-                                 [] { return with_open_cluster(configure_placement, options); });
-  command->add_option("--replace-after", options.replace_after,
-                      "Time after which a safekeeper or a secondary that is down is replaced, such as 5min.");
-  command->add_option("--return-delay", options.return_delay,
-                      "Time for which a node gets no work after it has returned. It doubles with each recent failure.");
-  command->add_option(
-      "--failover-window", options.failover_window,
-      "After two failovers within this time, a project or endpoint waits as long again. 0s removes the limit.");
-  CLI::Option* pause = command->add_flag("--pause", options.pause, "Begin no further moves or failovers.");
-  command->add_flag("--resume", options.resume, "End a pause.")->excludes(pause);
-  command->add_flag("--json", options.as_json,
-                    "Print the nodes, the moves in progress and the violated rules as JSON.");
-}
-
-}  // namespace helium::cli
+}  // namespace helium::admin

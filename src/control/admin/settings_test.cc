@@ -1,9 +1,9 @@
 // Goal: each setting accepts what it prints, and changes only itself. Method: go through the whole table.
-#include "cli/settings/find_setting.h"
+#include "control/admin/find_setting.h"
 
 #include <gtest/gtest.h>
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 TEST(Settings, EachAcceptsItsDefaultAndChangesNoOther) {
@@ -27,4 +27,4 @@ TEST(Settings, EachAcceptsItsDefaultAndChangesNoOther) {
 }
 
 }  // namespace
-}  // namespace helium::cli
+}  // namespace helium::admin

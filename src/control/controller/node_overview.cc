@@ -1,4 +1,4 @@
-#include "control/api/console/node_overview.h"
+#include "control/controller/node_overview.h"
 
 #include <fmt/format.h>
 
@@ -10,7 +10,7 @@
 #include "control/state/names.h"
 #include "node/daemons/node_messages.h"
 
-namespace helium::api {
+namespace helium::controller {
 namespace {
 
 template <typename Message>
@@ -112,4 +112,4 @@ NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
   return overview;
 }
 
-}  // namespace helium::api
+}  // namespace helium::controller

@@ -1,10 +1,10 @@
 // Goal: tables and trees match the examples in the documentation, byte for byte.
 
-#include "cli/text.h"
+#include "control/admin/text.h"
 
 #include <gtest/gtest.h>
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 TimelineId id_of(uint8_t last) {
@@ -55,4 +55,4 @@ TEST(TimelineTree, EntryWithoutItsAncestorIsShownAsRoot) {
 }
 
 }  // namespace
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -9,7 +9,7 @@
 #include "control/placement/status.h"
 #include "control/state/config.h"
 
-namespace helium::api {
+namespace helium::controller {
 
 struct NodeSummary {
   state::NodeConfig config;
@@ -40,4 +40,4 @@ Result<nodes::RecentReports> fetch_recent_reports(const state::ClusterConfig& co
 // Never fails. If helium_control does not respond, that is a finding.
 NodeOverview fetch_node_overview(const state::ClusterConfig& config);
 
-}  // namespace helium::api
+}  // namespace helium::controller

@@ -8,8 +8,9 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/command_operations.h"
+#include "control/admin/protocol.h"
 
-namespace helium::cli {
+namespace helium::admin {
 
 // Returns the id of the tenant that `text` names, or of the default tenant. First finishes the operations that
 // interrupted commands have left in that tenant, and prints their errors. Reloads the cluster.
@@ -21,7 +22,12 @@ using TenantPlanner = std::function<Status(state::TenantConfig&, control::Operat
 void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant, const control::Operation& operation);
 
 // Plans an operation on an existing tenant, and waits until it has ended. See control::run_command_operation().
-Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan);
+Status change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan);
+
+// Fails with a message that begins with kUnconfirmedDeletion, unless the user has confirmed the deletion of `object`.
+// `effects` becomes the hint.
+Status check_deletion_is_confirmed(const Confirmation& confirmed, const std::string& object,
+                                   const std::string& effects = "");
 
 // The branch point of a new timeline, and the roles and databases that it inherits.
 struct BranchOrigin {
@@ -33,4 +39,4 @@ Result<BranchOrigin> choose_origin(const state::Cluster& cluster, const TenantId
                                    const state::TimelineConfig& ancestor, const clients::PointInTime& moment,
                                    const TimelineId& new_id);
 
-}  // namespace helium::cli
+}  // namespace helium::admin

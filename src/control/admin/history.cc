@@ -1,30 +1,31 @@
 // Implements the commands for history and disk space: `tenant config`, `gc` and `compact`; `timeline lsn-at`, `size`
-// and `evict`; `fsck`; and `layer dump`.
+// and `evict`.
 
-#include "cli/commands/commands.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/state/notice.h"
+#include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 using nlohmann::json;
 
 // Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first.
-Status for_each_branch(const BranchSelector& selector,
+Status for_each_branch(state::Cluster& cluster, const BranchSelector& selector,
                        const std::function<Status(const state::ClusterConfig&, const TenantTimelineId&,
                                                   const state::TimelineConfig&)>& action) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   if (!selector.name.empty()) HELIUM_TRY(clients::find_branch(*tenant, selector.name));
   HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
   Status first_error;
   for (const state::TimelineConfig& timeline : tenant->timelines) {
+    HELIUM_TRY(check_not_interrupted());
     if (control::is_hidden_snapshot(timeline.branch)) continue;
     if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
       keep_first_error(first_error, action(cluster.config, {tenant->id, timeline.id}, timeline));
@@ -62,6 +63,7 @@ Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTi
           ? ""
           : (kind == MaintenanceKind::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
   while (true) {
+    HELIUM_TRY(check_not_interrupted());
     HELIUM_ASSIGN(const json response,
                   clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/compact" + query, nullptr,
                                            clients::kBulkTimeout));
@@ -84,7 +86,7 @@ Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTi
 
 }  // namespace
 
-Status configure_tenant(const TenantConfigOptions& options) {
+Status configure_tenant(state::Cluster& cluster, const TenantConfigOptions& options) {
   json changes = json::object();
   if (options.pitr_interval) {
     HELIUM_ASSIGN(changes["pitr_interval_seconds"], parse_duration(*options.pitr_interval));
@@ -92,7 +94,6 @@ Status configure_tenant(const TenantConfigOptions& options) {
   if (options.pitr_max_size) {
     HELIUM_ASSIGN(changes["pitr_max_bytes"], parse_size(*options.pitr_max_size));
   }
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   const std::string path = clients::tenant_path(tenant->id) + "/config";
   HELIUM_ASSIGN(const json response, changes.empty() ? clients::call_pageserver(cluster.config, "GET", path)
@@ -107,14 +108,14 @@ Status configure_tenant(const TenantConfigOptions& options) {
   return {};
 }
 
-Status run_tenant_maintenance(const BranchSelector& selector, MaintenanceKind kind) {
-  return for_each_branch(selector, [&](const auto& config, const auto& id, const auto& timeline) {
+Status run_tenant_maintenance(state::Cluster& cluster, const BranchSelector& selector, MaintenanceKind kind) {
+  return for_each_branch(cluster, selector, [&](const auto& config, const auto& id, const auto& timeline) {
     return run_branch_maintenance(config, id, timeline, kind);
   });
 }
 
-Status show_lsn_at(const BranchSelector& selector, const std::string& time) {
-  return for_each_branch(selector,
+Status show_lsn_at(state::Cluster& cluster, const BranchSelector& selector, const std::string& time) {
+  return for_each_branch(cluster, selector,
                          [&](const state::ClusterConfig& config, const TenantTimelineId& id,
                              const state::TimelineConfig& timeline) -> Status {
                            HELIUM_ASSIGN(const clients::BranchPoint point,
@@ -124,13 +125,13 @@ Status show_lsn_at(const BranchSelector& selector, const std::string& time) {
                          });
 }
 
-Status show_sizes(const BranchSelector& selector, bool as_json) {
+Status show_sizes(state::Cluster& cluster, const BranchSelector& selector, bool as_json) {
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
   // After one failure, stop requesting WAL sizes, so an unreachable object store times out only once.
   Result<json> wal = json::object();
   Status done = for_each_branch(
-      selector,
+      cluster, selector,
       [&](const state::ClusterConfig& config, const TenantTimelineId& id,
           const state::TimelineConfig& timeline) -> Status {
         HELIUM_ASSIGN(json size, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
@@ -160,9 +161,9 @@ Status show_sizes(const BranchSelector& selector, bool as_json) {
   return done;
 }
 
-Status evict_timeline(const BranchSelector& selector) {
+Status evict_timeline(state::Cluster& cluster, const BranchSelector& selector) {
   return for_each_branch(
-      selector,
+      cluster, selector,
       [&](const state::ClusterConfig& config, const TenantTimelineId& id,
           const state::TimelineConfig& timeline) -> Status {
         const state::WaitNotice notice("all layers to be uploaded to the object store");
@@ -176,22 +177,4 @@ Status evict_timeline(const BranchSelector& selector) {
       });
 }
 
-Status fsck_tenant(const std::string& tenant_id) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
-  const auto store = cluster.object_store();
-  if (!store)
-    return fail(ErrorCode::kInvalid, "this cluster has no object store",
-                "Run 'helium admin layer dump FILE...' to check the files on the pageserver's disk.");
-  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).dir.string(), "--fsck",
-                                     to_string(tenant->id)};
-  append_arguments(*store, arguments);
-  return state::exec_sibling_program("pageserver", std::move(arguments));
-}
-
-Status dump_layers(std::vector<std::string> files, bool with_entries) {
-  if (with_entries) files.emplace_back("--entries");
-  return state::exec_sibling_program("layer_dump", std::move(files));
-}
-
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -1,4 +1,4 @@
-#include "cli/settings/find_setting.h"
+#include "control/admin/find_setting.h"
 
 #include <fmt/format.h>
 
@@ -7,8 +7,9 @@
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/state/names.h"
 #include "control/state/suggest.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 // An empty value removes the setting.
@@ -30,7 +31,7 @@ Setting postgres_setting(const std::string& name) {
 
 Result<const Setting*> find_setting(const std::string& name) {
   if (name.starts_with(kPostgresSettingPrefix)) {
-    static std::map<std::string, Setting> postgres_settings;
+    static thread_local std::map<std::string, Setting> postgres_settings;
     HELIUM_ASSIGN(const auto parsed, state::parse_setting(name.substr(kPostgresSettingPrefix.size()) + "="));
     const std::string pg_name = control::normalize_setting_name(parsed.first);
     return &postgres_settings.try_emplace(pg_name, postgres_setting(pg_name)).first->second;
@@ -62,4 +63,37 @@ Result<const Setting*> find_setting(const std::string& name) {
   return fail(ErrorCode::kNotFound, fmt::format("unknown setting '{}'{}", name, guess), hint);
 }
 
-}  // namespace helium::cli
+// Accepts both "NAME VALUE" and "NAME=VALUE".
+Result<Assignments> parse_assignments(const std::vector<std::string>& words) {
+  Assignments assignments;
+  for (auto word = words.begin(); word != words.end(); ++word) {
+    const size_t equals = word->find('=');
+    HELIUM_ASSIGN(const Setting* setting, find_setting(word->substr(0, equals)));
+    if (equals == word->npos && word + 1 == words.end()) {
+      return fail(ErrorCode::kInvalid, fmt::format("setting '{}' needs a value", *word),
+                  fmt::format("To return to the default, run 'helium config unset {}'.", *word));
+    }
+    assignments.emplace_back(setting, equals == word->npos ? *++word : word->substr(equals + 1));
+  }
+  return assignments;
+}
+
+Status assign_settings(state::ClusterConfig& config, const Assignments& assignments) {
+  const uint16_t management_port = config.control.listen.http_port;
+  for (const auto& [setting, value] : assignments) {
+    if (Status set = setting->set(config, value); !set)
+      return fail(std::move(set).error().context(fmt::format("invalid value for '{}'", setting->name)));
+  }
+  if (!config.has_network()) return {};
+  // The other nodes send their reports to this port, and could not learn of a new one.
+  config.control.listen.http_port = management_port;
+  config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
+  return {};
+}
+
+Status store_settings(state::Cluster& cluster, const std::vector<std::string>& words) {
+  HELIUM_ASSIGN(const Assignments assignments, parse_assignments(words));
+  return cluster.update([&](state::ClusterConfig& config) { return assign_settings(config, assignments); });
+}
+
+}  // namespace helium::admin

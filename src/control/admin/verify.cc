@@ -4,11 +4,10 @@
 #include <fmt/format.h>
 
 #include <atomic>
-#include <csignal>
+#include <future>
 #include <thread>
 
-#include "cli/commands/commands.h"
-#include "cli/text.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
@@ -20,8 +19,10 @@
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"
+#include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 using nlohmann::json;
@@ -33,8 +34,6 @@ constexpr int kPollsPerLine = 10;  // Polls between two progress lines.
 // for the comparison with storage.
 constexpr Timeout kComputeTimeout = std::chrono::hours(24);
 constexpr size_t kDifferencesShown = 10;
-
-std::atomic<bool> interrupted{false};
 
 // The branch or endpoint that the name on the command line refers to.
 struct Target {
@@ -116,13 +115,13 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
     if (const state::SafekeeperConfig* safekeeper = config.find_safekeeper(member))
       request["safekeepers"].push_back(to_string(config.advertised_address(*safekeeper).pg()));
   HELIUM_ASSIGN(std::string text, clients::start_verification(config, target.id, request.dump()));
-  std::signal(SIGINT, [](int) { interrupted = true; });
+  const InterruptScope interruptible;
   for (int polls = 1;; ++polls) {
     const json state = parse_json(text);
     const std::string phase = state.value("state", "");
     if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
-    if (interrupted.exchange(false)) HELIUM_TRY(clients::cancel_verification(config, target.id));
+    if (!check_not_interrupted()) HELIUM_TRY(clients::cancel_verification(config, target.id));
     if (polls % kPollsPerLine == 0) show_progress(state);
     std::this_thread::sleep_for(kPoll);
     HELIUM_ASSIGN(text, clients::verification_state(config, target.id));
@@ -132,7 +131,9 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
 // Runs the verification at the agent. The response arrives only at the end, so a second thread polls the progress.
 Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   std::atomic<bool> ended{false};
-  std::thread watcher([&] {
+  // A hostile agent must not end the daemon with an exception on this thread.
+  const std::future<void> watcher = std::async(std::launch::async, [&, receiver = output_receiver] {
+    output_receiver = receiver;
     for (int polls = 1; !ended; ++polls) {
       std::this_thread::sleep_for(kPoll);
       if (ended || polls % kPollsPerLine != 0) continue;
@@ -148,7 +149,7 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
   const auto response =
       http::expect_ok(control::call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputeTimeout));
   ended = true;
-  watcher.join();
+  watcher.wait();
   if (!response) return fail(Error(response.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
   json report = try_parse_json(*response);
   if (!report.is_object())
@@ -209,10 +210,9 @@ std::string describe_difference(const json& difference) {
 
 }  // namespace
 
-Status verify_command(const VerifyOptions& options) {
+Status verify_branch(state::Cluster& cluster, const VerifyOptions& options) {
   for (const std::string& lsn : {options.from_lsn, options.to_lsn})
     if (!lsn.empty()) HELIUM_TRY(parse_lsn(lsn));
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const Target target, find_target(cluster, options));
   HELIUM_TRY(wait_for_wal_range(cluster.config, target, options));
   HELIUM_ASSIGN(const json storage, verify_storage(cluster.config, target, options));
@@ -249,4 +249,4 @@ Status verify_command(const VerifyOptions& options) {
               "Leave the cluster unchanged, and see docs/operations/verify.md.");
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -3,9 +3,7 @@
 
 #include <algorithm>
 
-#include "cli/commands/changes.h"
-#include "cli/commands/commands.h"
-#include "cli/prompt.h"
+#include "control/admin/changes.h"
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -19,8 +17,10 @@
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
+#include "control/clients/store_ownership.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 // Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
@@ -102,11 +102,6 @@ Status check_may_delete(const state::TenantConfig& tenant, const state::Timeline
               "First make another branch the default through the API.");
 }
 
-void report_destroyed(control::RanIn ran_in, const std::vector<control::Endpoint>& endpoints) {
-  if (ran_in == control::RanIn::kThisProcess) return;  // The operation has printed these lines.
-  for (const control::Endpoint& endpoint : endpoints) print_line("endpoint {} destroyed", endpoint.name);
-}
-
 Result<nlohmann::json> put_and_wait(const state::Cluster& cluster, const std::string& path) {
   const state::WaitNotice notice("the pageserver and the object store");
   return clients::call_pageserver(cluster.config, "PUT", path, nullptr, clients::kBulkTimeout);
@@ -121,8 +116,7 @@ std::string unused_branch_name(const state::TenantConfig& tenant, const std::str
 
 }  // namespace
 
-Status delete_timeline_command(const BranchSelector& selector) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status delete_timeline(state::Cluster& cluster, const BranchSelector& selector, const Confirmation& confirmed) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   const state::TimelineConfig* branch = tenant->find_branch(selector.name);
   TenantTimelineId id{tenant->id, branch != nullptr ? branch->id : TimelineId()};
@@ -132,11 +126,10 @@ Status delete_timeline_command(const BranchSelector& selector) {
     HELIUM_ASSIGN(branch, find_branch_to_replace(cluster, selector, id.tenant));
     id.timeline = branch->id;
     HELIUM_TRY(check_may_delete(*cluster.config.find_tenant(id.tenant), *branch));
-    HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
+    HELIUM_TRY(stopped_endpoints(cluster, id.tenant, branch));
     HELIUM_TRY(clients::check_pageserver(cluster.config, id.tenant));
-    HELIUM_TRY(confirm_permanent_deletion(fmt::format("branch '{}' of project '{}'", branch->branch_name,
-                                                      clients::project_label(cluster.config, id.tenant))));
-    HELIUM_TRY(stopped_endpoints(cluster, id.tenant, branch));  // One may have started during the question.
+    HELIUM_TRY(check_deletion_is_confirmed(confirmed, fmt::format("branch '{}' of project '{}'", branch->branch_name,
+                                                                  clients::project_label(cluster.config, id.tenant))));
     const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
       HELIUM_TRY(check_still_on(current, selector.name, id.timeline));
       state::TimelineConfig& timeline = *current.find_timeline(id.timeline);
@@ -146,8 +139,7 @@ Status delete_timeline_command(const BranchSelector& selector) {
       timeline.branch.is_purging = true;  // helium_control purges the data when no other timeline needs it.
       return control::plan_deletion(current, operation, timeline, now);
     };
-    HELIUM_ASSIGN(const control::RanIn ran_in, change_tenant(cluster, id.tenant, plan));
-    report_destroyed(ran_in, endpoints);
+    HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
   }
   print_line("Deleted branch '{}', timeline {}", selector.name, to_string(id.timeline));
   if (cluster.config.find_timeline(id) != nullptr)
@@ -155,8 +147,7 @@ Status delete_timeline_command(const BranchSelector& selector) {
   return clients::finish_deletions(cluster);
 }
 
-Status promote_timeline(const BranchSelector& selector) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status promote_timeline(state::Cluster& cluster, const BranchSelector& selector) {
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, selector.tenant_id));
   const state::TenantConfig before = *cluster.config.find_tenant(tenant_id);
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(before, selector.name));
@@ -187,8 +178,7 @@ Status promote_timeline(const BranchSelector& selector) {
   return {};
 }
 
-Status set_timeline_archived(const BranchSelector& selector, bool archived) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status set_timeline_archived(state::Cluster& cluster, const BranchSelector& selector, bool archived) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
   if (archived) {
@@ -205,10 +195,9 @@ Status set_timeline_archived(const BranchSelector& selector, bool archived) {
   return {};
 }
 
-Status delete_tenant_command(const std::string& tenant_id) {
+Status delete_tenant(state::Cluster& cluster, const std::string& tenant_id, const Confirmation& confirmed) {
   // Reject an empty id, which would select the default tenant.
   if (tenant_id.empty()) return fail(ErrorCode::kInvalid, "the tenant id is empty");
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* named, clients::find_tenant(cluster.config, tenant_id));
   const TenantId id = named->id;
   // If this fails, the tenant is gone: this command was interrupted earlier, and its operation has just been finished.
@@ -221,23 +210,20 @@ Status delete_tenant_command(const std::string& tenant_id) {
     if (pageserver != tenant.pageserver &&
         clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
       return control::check_not_moving(tenant);
-    HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id));
+    HELIUM_TRY(stopped_endpoints(cluster, id));
     HELIUM_TRY(clients::check_pageserver(cluster.config, pageserver));
-    HELIUM_TRY(confirm_permanent_deletion(
-        fmt::format("project '{}' with all its branches", clients::project_label(cluster.config, id))));
-    HELIUM_TRY(stopped_endpoints(cluster, id));  // One may have started during the question.
+    HELIUM_TRY(check_deletion_is_confirmed(
+        confirmed, fmt::format("project '{}' with all its branches", clients::project_label(cluster.config, id))));
     const auto plan = [](state::TenantConfig& current, control::Operation& operation, state::Instant) {
       return control::plan_immediate_deletion(current, operation, TimelineId());
     };
-    HELIUM_ASSIGN(const control::RanIn ran_in, change_tenant(cluster, id, plan));
-    report_destroyed(ran_in, endpoints);
+    HELIUM_TRY(change_tenant(cluster, id, plan));
   }
   print_line("Deleted tenant {}", to_string(id));
   return clients::finish_deletions(cluster);
 }
 
-Status set_tenant_attached(const std::string& tenant_id, bool attached) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status set_tenant_attached(state::Cluster& cluster, const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   const TenantId id = tenant->id;
   HELIUM_TRY(control::check_not_moving(*tenant));
@@ -258,11 +244,13 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
              attached ? "attached"
                       : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
                         "attach it again");
+  HELIUM_ASSIGN(const bool has_taken_over, attached ? clients::take_over_store(cluster) : Result<bool>(false));
+  if (has_taken_over)
+    print_line("this cluster directory took the object store over, and other copies no longer upload");
   return {};
 }
 
-Status restore_timeline(const RestoreOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status restore_timeline(state::Cluster& cluster, const RestoreOptions& options) {
   const std::string& name = options.branch.name;
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.branch.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, find_branch_to_replace(cluster, options.branch, tenant_id));
@@ -312,4 +300,4 @@ Status restore_timeline(const RestoreOptions& options) {
   return {};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

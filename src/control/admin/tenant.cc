@@ -7,9 +7,8 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "cli/commands/changes.h"
-#include "cli/commands/commands.h"
-#include "cli/text.h"
+#include "control/admin/changes.h"
+#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/io/pg_distribution.h"
 #include "control/clients/placement/choice.h"
@@ -21,8 +20,9 @@
 #include "control/core/operations/operation_store.h"
 #include "control/state/names.h"
 #include "control/state/postgres_builds.h"
+#include "control/admin/commands.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 using nlohmann::json;
@@ -116,7 +116,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
     audit_operation(cluster, tenant, operation);
     return {};
   };
-  const Result<control::RanIn> done = control::run_command_operation(cluster, {.tenant = id.tenant}, plan);
+  const Status done = control::run_command_operation(cluster, {.tenant = id.tenant}, plan);
   if (done) return id;
   if (default_before && !cluster.config.default_tenant) {  // The pageserver rejected the tenant.
     HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
@@ -144,8 +144,7 @@ Result<TenantTimelineId> create_or_finish_tenant(state::Cluster& cluster, const 
 
 }  // namespace
 
-Status create_tenant_command(const TenantCreateOptions& requested) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status create_tenant(state::Cluster& cluster, const TenantCreateOptions& requested) {
   HELIUM_ASSIGN(const TenantCreateOptions options, with_default_version(cluster.config, requested));
   HELIUM_ASSIGN(const TenantTimelineId created, create_or_finish_tenant(cluster, options));
   const auto [id, main] = created;
@@ -158,8 +157,7 @@ Status create_tenant_command(const TenantCreateOptions& requested) {
   return {};
 }
 
-Status list_tenants(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+Status list_tenants(state::Cluster& cluster, bool as_json) {
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
   auto tenant_problems = clients::find_tenant_problems(cluster.config);
@@ -190,8 +188,7 @@ Status list_tenants(bool as_json) {
   return {};
 }
 
-Status set_default_tenant(const std::string& tenant_id) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status set_default_tenant(state::Cluster& cluster, const std::string& tenant_id) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(config, tenant_id));
     config.default_tenant = tenant->id;
@@ -200,8 +197,7 @@ Status set_default_tenant(const std::string& tenant_id) {
   });
 }
 
-Status create_timeline_command(const TimelineCreateOptions& requested) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& requested) {
   HELIUM_ASSIGN(const TimelineCreateOptions options, with_default_version(cluster.config, requested));
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
@@ -285,8 +281,7 @@ Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   return {};
 }
 
-Status list_timelines(const std::string& tenant_id, bool as_json) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status list_timelines(state::Cluster& cluster, const std::string& tenant_id, bool as_json) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   std::vector<TreeEntry> entries;
   const auto [broken, archived] = clients::find_inactive_timelines(cluster.config, tenant->id);
@@ -324,4 +319,4 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
   return {};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

@@ -1,4 +1,4 @@
-#include "cli/text.h"
+#include "control/admin/text.h"
 
 #include <fmt/format.h>
 
@@ -6,7 +6,7 @@
 
 #include "common/base/check.h"
 
-namespace helium::cli {
+namespace helium::admin {
 namespace {
 
 const char* status_suffix(const TreeEntry& entry) {
@@ -70,4 +70,4 @@ std::string format_timeline_tree(const std::vector<TreeEntry>& entries) {
   return out;
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin

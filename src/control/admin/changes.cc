@@ -1,12 +1,13 @@
-#include "cli/commands/changes.h"
+#include "control/admin/changes.h"
 
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/people/audit_log.h"
 #include "control/people/users.h"
+#include "control/records/error_codes.h"
 
-namespace helium::cli {
+namespace helium::admin {
 
 Result<TenantId> prepare_tenant(state::Cluster& cluster, const std::string& text) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, text));
@@ -29,7 +30,7 @@ void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant,
   cluster.stage(people::audit_document(std::move(entry)));
 }
 
-Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan) {
+Status change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan) {
   return control::run_command_operation(
       cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
         HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
@@ -37,6 +38,12 @@ Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const
         audit_operation(cluster, *tenant, operation);
         return {};
       });
+}
+
+Status check_deletion_is_confirmed(const Confirmation& confirmed, const std::string& object,
+                                   const std::string& effects) {
+  if (confirmed.of_anything || confirmed.object == object) return {};
+  return fail(ErrorCode::kInvalid, std::string(kUnconfirmedDeletion) + object, effects);
 }
 
 Result<BranchOrigin> choose_origin(const state::Cluster& cluster, const TenantId& tenant,
@@ -59,4 +66,4 @@ Result<BranchOrigin> choose_origin(const state::Cluster& cluster, const TenantId
   return BranchOrigin{{new_id, point.ancestor_id, {std::nullopt, point.lsn, point.exact}}, std::move(catalog)};
 }
 
-}  // namespace helium::cli
+}  // namespace helium::admin
