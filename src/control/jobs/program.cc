@@ -132,6 +132,8 @@ Result<json> run_program(Job& job, const json& input, const std::vector<const Co
   ProgramOutput output;
   const auto check_and_respond = [&]() -> Status {
     HELIUM_TRY(check_may_continue(job, deadline, reserve_bytes));
+    // The line may have been a request, whose response the program would wait for.
+    if (output.has_ignored_line()) return fail(control::kNotAllowed, "a message of the job is too large");
     const std::optional<json> request = unsent.empty() ? output.take_request() : std::nullopt;
     if (!request) return {};
     HELIUM_ASSIGN(const json response, respond ? respond(*request) : Result<json>(json()));

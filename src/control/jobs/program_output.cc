@@ -28,6 +28,7 @@ void ProgramOutput::add(std::string_view bytes) {
     if (line_.size() <= kLineBytesMax) line_ += bytes.substr(0, end);
     if (end == bytes.npos) return;
     if (line_.size() <= kLineBytesMax) add_line(line_);
+    has_ignored_line_ |= line_.size() > kLineBytesMax;
     line_.clear();
     bytes.remove_prefix(end + 1);
   }

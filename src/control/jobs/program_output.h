@@ -22,6 +22,8 @@ class ProgramOutput {
   // Returns the request for whose response the program waits, if it has printed one since the last call.
   std::optional<json> take_request() { return std::exchange(request_, std::nullopt); }
 
+  bool has_ignored_line() const { return has_ignored_line_; }
+
   // Returns the result, or the error. The error has a public code if it is about the tenant's databases or request.
   // Lines that are not JSON, such as those of a crash, become the detail of a private error.
   Result<json> outcome(int exit_status) const;
@@ -33,6 +35,7 @@ class ProgramOutput {
   std::optional<Progress> progress_;
   std::optional<json> request_, result_;
   json error_;
+  bool has_ignored_line_ = false;
 };
 
 }  // namespace helium::jobs

@@ -149,8 +149,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
     run.files_[kReviewedReportFileName] = *report;
     input["reviewed_report_file"] = kReviewedReportFileName;
   }
-  if (choices.migration.empty() && (plan.has_schema_changes || request.kind == RequestKind::kMerge))
-    HELIUM_TRY(run.describe_base(request));
+  if (choices.migration.empty()) HELIUM_TRY(run.describe_base(request));
   return run;
 }
 
@@ -161,6 +160,7 @@ Status MergeRun::describe_base(const MergeRequest& request) {
   if (request.plan->has_schema_changes || !request.plan->partial_effects.empty()) HELIUM_TRY(start_base());
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(*cluster, request.tenant, request.target_branch_id));
   HELIUM_ASSIGN(const json blocks, jobs::find_changed_blocks(*job_, base, now));
+  if (!base_ && blocks.at("all_blocks") == true) HELIUM_TRY(start_base());
   input_["changed_blocks"] = jobs::kChangedBlocksFileName;
   return jobs::write_input(*job_, jobs::kChangedBlocksFileName, control::json_text(blocks));
 }

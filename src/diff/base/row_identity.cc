@@ -11,18 +11,36 @@
 #include "common/base/lsn.h"
 #include "diff/base/job.h"
 #include "diff/base/logged_merges.h"
+#include "diff/base/quote.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff {
 namespace {
 
 constexpr size_t kPairsPerRequest = 10'000;
 
-constexpr const char* kFileOfLeaf = R"(
-  SELECT coalesce(nullif(reltablespace, 0), dattablespace), d.oid, relfilenode FROM pg_class c, pg_database d
-  WHERE datname = current_database() AND c.oid = $1)";
+constexpr const char* kDescribeLeaf = R"(
+  SELECT coalesce(nullif(reltablespace, 0), dattablespace), d.oid, relfilenode,
+         (SELECT json_agg(json_build_object('length', attlen, 'alignment', 1 << strpos('sid', attalign::text),
+                                            'is_key', attname = ANY ($2)) ORDER BY attnum)
+          FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)
+  FROM pg_class c, pg_database d WHERE datname = current_database() AND c.oid = $1)";
+
+using Leaves = std::map<uint32_t, Row>;  // the results of kDescribeLeaf
+
+Result<Leaves> describe_leaves(const KeyInState& key, const std::vector<TuplePair>& pairs,
+                               TupleAddress TuplePair::* side) {
+  Leaves leaves;
+  for (const TuplePair& pair : pairs) {
+    const uint32_t oid = (pair.*side).table;
+    if (leaves.contains(oid)) continue;
+    HELIUM_ASSIGN(leaves[oid], key.session.query_one(kDescribeLeaf, {std::to_string(oid), array_text(key.columns)}));
+  }
+  return leaves;
+}
 
 // Returns the fields of one state in the pageserver's request "same_rows" (docs/reference/pageserver-api.md).
-Result<nlohmann::json> describe_tuples(Session& session, std::span<const TuplePair> pairs,
+Result<nlohmann::json> describe_tuples(Session& session, const Leaves& leaves, std::span<const TuplePair> pairs,
                                        TupleAddress TuplePair::* side) {
   HELIUM_ASSIGN(const MergeHistory history, read_history(session));
   nlohmann::json merges = nlohmann::json::array();
@@ -34,18 +52,16 @@ Result<nlohmann::json> describe_tuples(Session& session, std::span<const TuplePa
                       {"source_lsn", to_string(Lsn(merge.source_lsn))},
                       {"replaces_rows", merge.replaces_rows}});
   }
-  std::map<uint32_t, std::string> files;
+  std::map<uint32_t, nlohmann::json> columns;
   std::string tuples;
   for (const TuplePair& pair : pairs) {
     const TupleAddress& tuple = pair.*side;
-    std::string& file = files[tuple.table];
-    if (file.empty()) {
-      HELIUM_ASSIGN(const Row row, session.query_one(kFileOfLeaf, {std::to_string(tuple.table)}));
-      file = fmt::format("{} {} {}", row.oid(0), row.oid(1), row.oid(2));
-    }
-    tuples += fmt::format("{} {} {} {}\n", file, tuple.block, tuple.offset, tuple.xmin);
+    const Row& leaf = leaves.at(tuple.table);
+    if (!columns.contains(leaf.oid(2))) columns[leaf.oid(2)] = parse_json(leaf.text(3));
+    tuples += fmt::format("{} {} {} {} {} {}\n", leaf.oid(0), leaf.oid(1), leaf.oid(2), tuple.block, tuple.offset,
+                          tuple.xmin);
   }
-  return nlohmann::json{{"merges", std::move(merges)}, {"tuples", std::move(tuples)}};
+  return nlohmann::json{{"merges", std::move(merges)}, {"columns", columns}, {"tuples", std::move(tuples)}};
 }
 
 }  // namespace
@@ -61,20 +77,28 @@ TupleAddress parse_tuple_address(std::string_view text) {
   return address;
 }
 
-Result<OtherRows> find_other_rows(Session& a, Session& b, std::vector<TuplePair> pairs) {
+Result<OtherRows> find_other_rows(const KeyInState& a, const KeyInState& b, std::vector<TuplePair> pairs) {
+  HELIUM_ASSIGN(const Leaves in_a, describe_leaves(a, pairs, &TuplePair::a));
+  HELIUM_ASSIGN(const Leaves in_b, describe_leaves(b, pairs, &TuplePair::b));
+  // After a rewrite, these would be all rows of the table, and the history could prove nothing.
+  std::erase_if(pairs, [&](const TuplePair& pair) {
+    return pair.has_equal_values && pair.a.table == pair.b.table &&
+           in_a.at(pair.a.table).oid(2) != in_b.at(pair.b.table).oid(2);
+  });
   std::ranges::sort(pairs);
   OtherRows found;
   for (size_t done = 0; done < pairs.size(); done += kPairsPerRequest) {
     report_progress("keys", "checking whether changed rows have reused a key", done, pairs.size());
     const auto batch = std::span(pairs).subspan(done, std::min(kPairsPerRequest, pairs.size() - done));
     nlohmann::json request;
-    HELIUM_ASSIGN(request["a"], describe_tuples(a, batch, &TuplePair::a));
-    HELIUM_ASSIGN(request["b"], describe_tuples(b, batch, &TuplePair::b));
+    HELIUM_ASSIGN(request["a"], describe_tuples(a.session, in_a, batch, &TuplePair::a));
+    HELIUM_ASSIGN(request["b"], describe_tuples(b.session, in_b, batch, &TuplePair::b));
     const nlohmann::json response = send_request(request);
     HELIUM_TRY(check_canceled());
-    const std::string matches = response.is_object() ? response.value("matches", "") : "";
+    std::string matches = response.is_object() ? response.value("matches", "") : "";
+    matches.resize(batch.size(), 'u');
     for (size_t i = 0; i < batch.size(); ++i)
-      if (i >= matches.size() || matches[i] != 's') found.ids.push_back(batch[i].id);
+      if (batch[i].has_equal_values ? matches[i] == 'd' : matches[i] != 's') found.ids.push_back(batch[i].id);
     found.has_missing_tuple |= matches.contains('m');
   }
   std::ranges::sort(found.ids);

@@ -1,6 +1,6 @@
 // Finds out whether two tuples with the same key, in two states, are versions of the same row. Only the WAL shows that,
-// so this sends requests to the job's caller, which passes them to the pageserver. Without a response, no two tuples
-// count as the same row. It belongs to the sessions' thread.
+// so this sends requests to the job's caller, which passes them to the pageserver. Without a response, only tuples with
+// equal values count as the same row. It belongs to the sessions' thread.
 
 #pragma once
 
@@ -25,7 +25,8 @@ TupleAddress parse_tuple_address(std::string_view text);
 
 struct TuplePair {
   TupleAddress a, b;
-  int64_t id = 0;  // The caller chooses it.
+  int64_t id = 0;                 // The caller chooses it.
+  bool has_equal_values = false;  // They then count as the same row, unless the history proves the opposite.
   auto operator<=>(const TuplePair&) const = default;
 };
 
@@ -34,7 +35,12 @@ struct OtherRows {
   bool has_missing_tuple = false;  // For some of them, the reason may be that their WAL is not flushed.
 };
 
+struct KeyInState {
+  Session& session;
+  std::vector<std::string> columns{};  // the names of those by which the tuples were paired
+};
+
 // The sessions must be idle. Errors: those of the sessions and of read_history(), and kCanceled.
-Result<OtherRows> find_other_rows(Session& a, Session& b, std::vector<TuplePair> pairs);
+Result<OtherRows> find_other_rows(const KeyInState& a, const KeyInState& b, std::vector<TuplePair> pairs);
 
 }  // namespace helium::diff

@@ -28,6 +28,7 @@ Result<ChangedFiles> parse_changed_files(const nlohmann::json& response) {
     changes.fork = {
         .next_xid = fork.at("next_xid"), .next_oid = fork.at("next_oid"), .is_linear = fork.at("is_linear")};
   }
+  changes.floor_xid = response.value("floor_xid", uint64_t{0});
   changes.all_blocks = response.at("all_blocks").get<bool>() || !changes.fork;
   for (const nlohmann::json& entry : response.at("files")) {
     ChangedFiles::File& file = changes.files[{entry.at("tablespace"), entry.at("database"), entry.at("file")}];

@@ -42,6 +42,7 @@ struct ChangedFiles {
 
   std::optional<Fork> fork;
   bool all_blocks = true;  // Any block may differ. It is always true without a fork.
+  uint64_t floor_xid = 0;  // Older transactions have the same outcome in both states. It is 0 if that is not known.
   std::map<FileId, File> files;
 
   // Returns the blocks in which a file that both states have may differ. Returns null if all blocks count.

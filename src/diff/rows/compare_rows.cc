@@ -50,14 +50,23 @@ class RowComparison {
     for (const SequencePlan& sequence : plan.sequences) HELIUM_TRY(compare_sequence(sequence));
     summary_.not_compared.insert(summary_.not_compared.end(), plan.not_compared.begin(), plan.not_compared.end());
     if (!is_for_merge_) return {};
-    HELIUM_TRY(find_replaced_rows());
     return writer_.put_document("replaced_rows", replaced_rows_);
   }
 
  private:
-  Status find_replaced_rows() {
-    HELIUM_ASSIGN(const OtherRows others, find_other_rows(a_, b_, std::exchange(updates_, {})));
-    for (const int64_t id : others.ids) {
+  // A row that was replaced by one with equal values is added as an update, so that a merge can check who uses it.
+  Status find_replaced_rows(const DiffTable& table, RowPairing& pairing) {
+    KeyInState in_a{a_}, in_b{b_};
+    for (const size_t position : table.key) {
+      in_a.columns.push_back(table.columns[position].old_name);
+      in_b.columns.push_back(table.columns[position].name);
+    }
+    HELIUM_ASSIGN(const OtherRows others, find_other_rows(in_a, in_b, std::exchange(updates_, {})));
+    for (int64_t id : others.ids) {
+      if (id < 0) {
+        HELIUM_ASSIGN(const std::string line, pairing.read_line(std::exchange(id, writer_.next_row_id())));
+        HELIUM_TRY(writer_.add_row({.change = Change::kUpdate, .old_line = line, .new_line = line}));
+      }
       if (replaced_rows_.empty() || replaced_rows_.back().second != id) replaced_rows_.emplace_back(id, id);
       ++replaced_rows_.back().second;
     }
@@ -113,11 +122,12 @@ class RowComparison {
     HELIUM_TRY(pairing.finish([&](const RowChange& row) -> Status {
       if (++written % 4096 == 0) show_progress("changed rows written", written);
       if (context.reads_addresses && row.change == Change::kUpdate)
-        updates_.push_back(
-            {parse_tuple_address(row.old_address), parse_tuple_address(row.new_address), writer_.next_row_id()});
-      if (updates_.size() == kBufferedUpdatesMax) HELIUM_TRY(find_replaced_rows());
-      return writer_.add_row(row);
+        updates_.push_back({parse_tuple_address(row.old_address), parse_tuple_address(row.new_address),
+                            row.id < 0 ? row.id : writer_.next_row_id(), row.id < 0});
+      if (row.id >= 0) HELIUM_TRY(writer_.add_row(row));
+      return updates_.size() < kBufferedUpdatesMax ? Status() : find_replaced_rows(plan.table, pairing);
     }));
+    HELIUM_TRY(find_replaced_rows(plan.table, pairing));
     HELIUM_TRY(writer_.end_table(plan.table));
     return std::nullopt;
   }

@@ -24,10 +24,15 @@ class KeyGroup {
       : emit_(emit), cancels_equal_rows_(cancels_equal_rows) {}
 
   // `sign` is -1 for a row of A and 1 for a row of B.
-  Status add(std::string_view line, int64_t sign, std::string_view address) {
+  Status add(std::string_view line, int64_t sign, std::string_view address, int64_t number) {
     if (!lines_.empty() && lines_.back().text == line && cancels_equal_rows_) {
       lines_.back().count += sign;
-      return {};
+      const std::string_view other = lines_.back().address;
+      if (address == other) return {};
+      return emit_({.change = Change::kUpdate,
+                    .id = -number,
+                    .old_address = sign < 0 ? address : other,
+                    .new_address = sign < 0 ? other : address});
     }
     std::erase_if(lines_, [](const Line& each) { return each.count == 0; });
     // A key has more than two different rows only if its index is corrupt, or if different values print the same text.
@@ -85,9 +90,17 @@ Status RowPairing::add(Side side, std::string_view line, std::string_view addres
   return insert_.run({sort_key_, line, int64_t{side == Side::kA ? -1 : 1}, address});
 }
 
+Result<std::string> RowPairing::read_line(int64_t id) {
+  HELIUM_ASSIGN(Statement select, database_->prepare("SELECT line FROM rows WHERE rowid = ?"));
+  HELIUM_TRY(select.bind({-id}));
+  HELIUM_TRY(select.step());
+  return std::string(select.text(0));
+}
+
 Status RowPairing::finish(const std::function<Status(const RowChange&)>& emit) {
   if (!database_) return {};
-  HELIUM_ASSIGN(Statement sorted, database_->prepare("SELECT sort_key, line, sign, address FROM rows ORDER BY 1, 2"));
+  HELIUM_ASSIGN(Statement sorted,
+                database_->prepare("SELECT sort_key, line, sign, address, rowid FROM rows ORDER BY 1, 2"));
   KeyGroup group(emit, bug_ != RowsBug::kReportsEqualRows);
   for (std::string current;;) {
     HELIUM_ASSIGN(const bool has_row, sorted.step());
@@ -97,7 +110,7 @@ Status RowPairing::finish(const std::function<Status(const RowChange&)>& emit) {
       HELIUM_TRY(group.flush());
       current = identity;
     }
-    HELIUM_TRY(group.add(sorted.text(1), sorted.number(2), sorted.text(3)));
+    HELIUM_TRY(group.add(sorted.text(1), sorted.number(2), sorted.text(3), sorted.number(4)));
   }
 }
 

@@ -33,7 +33,9 @@ class RowPairing {
 
   // Passes each changed row to `emit`. The rows are ordered by key, with non-negative integers in numeric order. Keys
   // are compared by their text, so a key that changes from 1.0 to 1.00 gives a delete and an insert.
+  // Two equal rows with different addresses give an update with a negative id, which is for read_line().
   Status finish(const std::function<Status(const RowChange&)>& emit);
+  Result<std::string> read_line(int64_t id);
 
  private:
   const size_t column_count_;

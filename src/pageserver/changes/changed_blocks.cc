@@ -60,6 +60,7 @@ class ChangedBlocksSearch {
   Status search(const PositionVersion& fork) {
     HELIUM_ASSIGN(const LateTransactions late, find_late_transactions(a_, b_, fork, options_.deadline));
     result_.late_transactions = late.count;
+    result_.floor_xid = late.count > 0 ? late.oldest_full_xid : fork.value.next_full_xid;
     result_.floor_lsn = fork.lsn;
     if (late.count > 0 && !has_bug(ChangedBlocksBug::kIgnoresLateTransactions)) {
       HELIUM_ASSIGN(const std::optional<Lsn> floor_lsn, last_lsn_before(result_.fork->state, late.oldest_full_xid));

@@ -53,7 +53,8 @@ struct ChangedBlocks {
   // If this is not empty, every block may differ for this reason, and the fields below mean nothing.
   std::string all_blocks_reason;
   uint64_t late_transactions = 0;
-  Lsn floor_lsn;  // The versions after this LSN count.
+  Lsn floor_lsn;           // The versions after this LSN count.
+  uint64_t floor_xid = 0;  // Older transactions have the same outcome in both states.
   // The main forks that may differ. Any other file that both states have is unchanged since their fork.
   std::map<pg::RelTag, ChangedFile> files;
 };

@@ -79,7 +79,7 @@ std::vector<NewTuple> find_new_tuples(ByteView before, ByteView after, uint32_t 
   for (const auto& [offset, link] : changed) {
     if (tuples.size() != 1 || link.successor != Tid{block, tuples[0].offset}) continue;
     tuples[0].predecessor = Tid{block, offset};
-    tuples[0].may_have_new_key = link.has_updated_keys;
+    tuples[0].has_key_lock = link.has_updated_keys;
   }
   return tuples;
 }
@@ -88,6 +88,35 @@ bool moves_row_into(const pg::DecodedRecord& record, uint32_t block) {
   return std::ranges::any_of(find_new_tuples(record, block), [&](const NewTuple& tuple) {
     return tuple.predecessor && tuple.predecessor->block != block;
   });
+}
+
+// Source: heap_deform_tuple() and varatt.h, for little-endian machines.
+std::optional<Bytes> key_of_tuple(ByteView page, uint16_t offset, const std::vector<StoredColumn>& columns) {
+  constexpr size_t kColumnCountAt = 18, kInfomaskAt = 20, kDataOffsetAt = 22, kToastPointerSize = 18;
+  if (!read_tuple_link(page, offset)) return std::nullopt;
+  const ByteView tuple = page.subspan(pg::page_item_id(page, offset).offset);
+  const auto byte_at = [&](size_t at) -> size_t { return at < tuple.size() ? static_cast<uint8_t>(tuple[at]) : 0; };
+  const size_t count = load<uint16_t>(tuple.data() + kColumnCountAt) & 0x07FF;
+  const bool has_nulls = (byte_at(kInfomaskAt) & 1) != 0;
+  Bytes key;
+  for (size_t i = 0, at = byte_at(kDataOffsetAt); i < columns.size(); ++i) {
+    const StoredColumn& column = columns[i];
+    if (i >= count || (has_nulls && (byte_at(redo::kHeapTupleHeaderSize + i / 8) >> i % 8 & 1) == 0)) {
+      if (column.is_key) return std::nullopt;
+      continue;
+    }
+    const size_t alignment = std::max<size_t>(column.alignment, 1);
+    if (column.length >= 0 || byte_at(at) == 0) at = (at + alignment - 1) / alignment * alignment;
+    const size_t first = byte_at(at);
+    const size_t size = column.length >= 0 ? column.length
+                        : first == 1       ? kToastPointerSize
+                        : (first & 1) != 0 ? first >> 1
+                                           : (first | byte_at(at + 1) << 8) >> 2;
+    if (at + size > tuple.size()) return std::nullopt;
+    if (column.is_key) key.insert(key.end(), tuple.begin() + at, tuple.begin() + at + size);
+    at += size;
+  }
+  return key.empty() ? std::nullopt : std::optional(key);
 }
 
 std::optional<uint32_t> xmin_of_tuple(ByteView page, uint16_t offset) {

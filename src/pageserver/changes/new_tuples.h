@@ -24,7 +24,7 @@ struct NewTuple {
   uint32_t xmin = 0;
   std::optional<Tid> predecessor{};  // It is set for an update.
   // The update has changed a unique column, or its transaction had locked the row FOR UPDATE.
-  bool may_have_new_key = false;
+  bool has_key_lock = false;
   bool operator==(const NewTuple&) const = default;
 };
 
@@ -36,6 +36,15 @@ std::vector<NewTuple> find_new_tuples(ByteView before, ByteView after, uint32_t 
 // Returns true if the record updates a tuple of another block into this one. The page does not show where such a tuple
 // came from, so the store must not replace this record by an image while it retains the LSN.
 bool moves_row_into(const pg::DecodedRecord& record, uint32_t block);
+
+// A column of a table, as pg_attribute describes it.
+struct StoredColumn {
+  int16_t length = 0;  // in bytes, or -1 for a varlena
+  uint8_t alignment = 1;
+  bool is_key = false;
+};
+// Returns the stored bytes of the key. Returns nothing if a part of it is NULL or missing, or the tuple is.
+std::optional<Bytes> key_of_tuple(ByteView page, uint16_t offset, const std::vector<StoredColumn>& columns);
 
 // Returns nothing if the page has no such tuple.
 std::optional<uint32_t> xmin_of_tuple(ByteView page, uint16_t offset);

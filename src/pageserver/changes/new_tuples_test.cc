@@ -21,6 +21,9 @@ TEST(NewTuples, RandomPagesAndRecordsGiveNoMoreTuplesThanAPageHolds) {
     const Bytes page = random_bytes(pg::kBlockSize), data = random_bytes(round % 16);
     EXPECT_TRUE(find_new_tuples(page, page, 0).empty());
     EXPECT_LE(find_new_tuples(data, page, 0).size(), 291u);
+    for (uint16_t offset = 0; offset < 50; ++offset)
+      EXPECT_LE(key_of_tuple(page, offset, {{-1, 0, false}, {8, 8, false}, {-1, 4, true}}).value_or(Bytes()).size(),
+                page.size());
     for (const pg::Rmgr rmgr : {pg::Rmgr::kHeap, pg::Rmgr::kHeap2}) {
       pg::DecodedRecord record;
       record.rmgr = static_cast<uint8_t>(rmgr);

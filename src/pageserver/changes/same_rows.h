@@ -20,19 +20,24 @@ struct CopiedRows {
   Lsn lsn;           // after the last of them
   std::string source_timeline_id;
   Lsn source_lsn;
-  bool replaces_rows = false;  // Its updates may have given a row the values of an unrelated one.
+  bool replaces_rows =
+      false;  // Its updates with NewTuple::has_key_lock may have given a row the values of an unrelated one.
 };
 HELIUM_REQUIRED_FIELDS(CopiedRows, xid, lsn, source_timeline_id, source_lsn, replaces_rows)
+
+HELIUM_REQUIRED_FIELDS(StoredColumn, length, alignment, is_key)
 
 struct TuplesOfState {
   TimelineState state;
   std::vector<CopiedRows> merges;  // all that the state contains
   std::vector<StoredTuple> tuples;
+  std::map<uint32_t, std::vector<StoredColumn>> columns{};  // by the number of a tuple's file
 };
 
 enum class RowMatch : char {
   kSame = 's',
-  kOther = 'o',    // They are different rows, or the history has expired, or the deadline has passed.
+  kDifferent = 'd',
+  kUnknown = 'u',  // For example, the table was rewritten, the history has expired, or the deadline has passed.
   kMissing = 'm',  // One of the states does not have the tuple.
 };
 

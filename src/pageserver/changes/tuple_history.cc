@@ -23,12 +23,14 @@ Result<std::vector<NewTuple>> compare_page_versions(const Timeline& timeline, co
 }
 
 Result<std::vector<NewTuple>> new_tuples_of(const Timeline& timeline, const layer::Key& key, layer::Version version) {
-  if (version.kind != layer::ValueKind::kRecord) {
+  if (version.kind == layer::ValueKind::kImage && version.lsn <= timeline.disk_consistent_lsn()) {
     // An image layer hides the page's last record, except from a read at that record's own LSN.
     HELIUM_ASSIGN(const auto hidden, timeline.store()->reader().get_latest(key, version.lsn));
-    if (!hidden || hidden->lsn != version.lsn || hidden->kind != layer::ValueKind::kRecord)
-      return compare_page_versions(timeline, key, just_before(version.lsn), version.lsn);
-    version = *hidden;
+    if (hidden && hidden->lsn == version.lsn) version = *hidden;
+  }
+  if (version.kind != layer::ValueKind::kRecord) {
+    HELIUM_ASSIGN(const Bytes before, read_page_or_empty(timeline, key, just_before(version.lsn)));
+    return find_new_tuples(before, version.bytes, key.blkno());
   }
   HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(version.bytes, timeline.pg_version()));
   return find_new_tuples(record, key.blkno());
@@ -37,7 +39,7 @@ Result<std::vector<NewTuple>> new_tuples_of(const Timeline& timeline, const laye
 }  // namespace
 
 Result<std::optional<RowOrigin>> TupleHistory::follow(const StoredTuple& tuple,
-                                                      const std::function<void(const TupleCreation&)>& visit) {
+                                                      const std::function<void(Tid, const TupleCreation&)>& visit) {
   Tid tid = tuple.tid;
   for (Lsn before = Lsn::max();;) {
     if (Clock::now() > deadline_) return fail(ErrorCode::kTimeout, "following the rows took too long");
@@ -57,11 +59,15 @@ Result<std::optional<RowOrigin>> TupleHistory::follow(const StoredTuple& tuple,
       if (is_first && xmin_of_tuple(block->page, tid.offset) != tuple.xmin) return std::nullopt;
       return RowOrigin{tuple.rel, tid, Lsn()};
     }
-    visit(*created);
+    visit(tid, *created);
     if (!created->tuple.predecessor) return RowOrigin{tuple.rel, tid, created->lsn};
     tid = *created->tuple.predecessor;
     before = created->lsn;
   }
+}
+
+Result<Bytes> TupleHistory::read_page(const pg::RelTag& rel, uint32_t block, Lsn at) const {
+  return read_page_or_empty(*state_.timeline, layer::Key::rel_block(rel, block), at);
 }
 
 // Returns at least the creations of the tuples that the block has at `at`. The result is valid until the next call.
@@ -98,7 +104,7 @@ Status TupleHistory::read_timeline(const layer::Key& key, const TimelineState& l
     HELIUM_TRY(read_versions(key, timeline, retained, last.lsn, block));
     if (retained == start || block.hidden_lsn >= retained) return {};
     HELIUM_ASSIGN(const std::vector<NewTuple> tuples, compare_page_versions(timeline, key, start, retained));
-    for (const NewTuple& tuple : tuples) creations.push_back({{tuple.offset, tuple.xmin}, retained});
+    for (const NewTuple& tuple : tuples) creations.push_back({{tuple.offset, tuple.xmin}, retained, true});
     return {};
   };
   // If the GC cutoff advances meanwhile, some of the versions may already be gone.

@@ -25,6 +25,7 @@ struct TupleCreation {
   NewTuple tuple;
   // The end of the record. If that has expired, this is the first retained LSN, and the tuple has no predecessor.
   Lsn lsn;
+  bool has_expired = false;
 };
 
 // The oldest known version of a row.
@@ -44,7 +45,10 @@ class TupleHistory {
   // Calls `visit` for each version of the row, newest first. Returns nothing if the state does not have the tuple.
   // Errors: kTimeout after the deadline or for a block with millions of changes, and those of reading.
   Result<std::optional<RowOrigin>> follow(const StoredTuple& tuple,
-                                          const std::function<void(const TupleCreation&)>& visit);
+                                          const std::function<void(Tid, const TupleCreation&)>& visit);
+
+  // Returns the block as it was in the state's history, or no bytes if it did not exist.
+  Result<Bytes> read_page(const pg::RelTag& rel, uint32_t block, Lsn at) const;
 
  private:
   using Creations = std::vector<TupleCreation>;  // ordered by offset, and then newest first

@@ -80,6 +80,7 @@ json changed_blocks_json(const ChangedBlocks& changes) {
     return response;
   }
   response["late_transactions"] = changes.late_transactions;
+  response["floor_xid"] = changes.floor_xid;
   response["floor_lsn"] = to_string(changes.floor_lsn);
   for (const auto& [rel, file] : changes.files) {
     json blocks = json::array();
@@ -112,6 +113,7 @@ Result<json> show_changed_blocks(Tenants& tenants, const http::Request& request)
 
 Result<TuplesOfState> parse_tuples(const RequestedState& state, const json& fields) try {
   TuplesOfState side{{state.timeline.get(), state.lsn}, fields.at("merges").get<std::vector<CopiedRows>>(), {}};
+  if (fields.contains("columns")) fields.at("columns").get_to(side.columns);
   std::istringstream text(fields.at("tuples").get<std::string>());
   while (!(text >> std::ws).eof()) {
     auto& [rel, tid, xmin] = side.tuples.emplace_back();

@@ -91,7 +91,8 @@ class StockWal:
             before = (file, old_block or block, old)
             self.origins[file, block, new, xid] = self.newest[database, file, block, new] = self.newest.get((database, *before), before)
         a, b = ([tuple(line.split()[2:]) for line in request[side]["tuples"].splitlines()] for side in "ab")
-        return {"matches": "".join("s" if self.origins.get(x, x[:3]) == self.origins.get(y, y[:3]) else "o" for x, y in zip(a, b))}
+        return {"matches": "".join("s" if self.origins.get(x, x[:3]) == self.origins.get(y, y[:3]) else "d" if x[0] == y[0] else "u"
+                                   for x, y in zip(a, b))}
 
 
 def run_job(job, env=None):
@@ -161,9 +162,10 @@ class Fork:
         for statement in [source] if isinstance(source, str) else source:
             self.source.sql(statement)
         has_schema_changes = self.diff(**diff_options)["schema_change_count"]
+        # Otherwise the merge neither compares the tables of the base nor locks them.
+        if has_schema_changes or target and re.search("ALTER|CREATE|DROP", f"{source} {target}"):
+            self.base = Database(self.target.server, self.target)
         if target:
-            if has_schema_changes or re.search("ALTER|CREATE|DROP", f"{source} {target}"):  # Only then does a merge read the base.
-                self.base = Database(self.target.server, self.target)
             self.target.sql(target)
         return self
 

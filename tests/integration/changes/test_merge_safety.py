@@ -414,3 +414,25 @@ def test_a_merge_blocks_neither_the_readers_of_an_indexed_table_nor_the_writers_
         wait_for_waiter(f.target, "wait_event = 'advisory'")
         application.execute("TABLE token; UPDATE account SET role = 'staff' WHERE id = 2")
     assert finish_job(job)["result"]["outcome"] == "merged"
+
+
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_neither_equal_values_nor_a_rule_nor_a_resolution_hides_a_reused_key(fork, side):
+    reuse = "UPDATE {0} SET id = 7 WHERE id = 1; INSERT INTO {0} VALUES (1, 5)"
+    shift = "UPDATE {0} SET id = 3 WHERE id = 2; UPDATE {0} SET id = 2 WHERE id = 1"
+    cases = {"equal": (shift, "UPDATE {0} SET n = 5 WHERE id = 2"),
+             "referenced": (shift, "INSERT INTO child (plain) VALUES (2)"),
+             "computed": (reuse, "INSERT INTO child (input) VALUES (1)"),
+             "deleted": (reuse, "DELETE FROM {0} WHERE id = 1"),
+             "ruled": (reuse, "UPDATE {0} SET n = 5 WHERE id = 1"),
+             "late": (reuse + "; ALTER TABLE child ADD FOREIGN KEY (late) REFERENCES {0}", "INSERT INTO child (late) VALUES (1)"),
+             "unused": (shift, "INSERT INTO {0} VALUES (9, 9)")}
+    f = fork("".join(f"CREATE TABLE {name} (id int PRIMARY KEY, n int); INSERT INTO {name} VALUES (1, 0), (2, 0);" for name in cases) +
+             """CREATE TABLE child (plain int REFERENCES referenced, late int, input int,
+                                    output int GENERATED ALWAYS AS (input) STORED REFERENCES computed)""")
+    f.change(*(";".join(each[i].format(name) for name, each in cases.items()) for i in ((0, 1) if side == "source" else (1, 0))))
+    options = {"default_choice": "source", "rules": rules(n="once")}
+    problems = f.problems("changed_key", accept=["missed_rows"], **options)
+    assert {each["object"].removeprefix("public.") for each in problems if "to another row" in each["message"]} == set(cases) - {"unused"}
+    f.merge(accept=["missed_rows", "changed_key"], **options)
+    assert f.target.sql("TABLE unused ORDER BY id") == [(2, 0), (3, 0), (9, 9)]

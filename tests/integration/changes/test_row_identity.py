@@ -49,7 +49,7 @@ def test_the_pageserver_follows_rows_through_pruning_page_images_and_expired_his
         matches = cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/same_rows", request)["matches"]
         return {(x[1] == y[1], match) for x, y, match in zip(a[1], b[1], matches, strict=True)}
 
-    exact = {(True, "s"), (False, "o")}
+    exact = {(True, "s"), (False, "d")}
     with main.connect() as connection:
         connection.execute("""CREATE TABLE t (id int PRIMARY KEY, number serial, n int DEFAULT 0, pad text) WITH (autovacuum_enabled = off);
                               INSERT INTO t SELECT generate_series(1, 400)""")
@@ -75,8 +75,8 @@ def test_the_pageserver_follows_rows_through_pruning_page_images_and_expired_his
         collect_garbage(main)
         change(10)
         last = state()
-        assert {match for _, match in compare(*((lsn, found[:2]) for lsn, found in (now, last)))} == {"o"}
-        assert (True, "s") in compare(now, last) and (False, "s") not in compare(now, last) | compare(base, last)
+        assert {match for _, match in compare(*((lsn, found[:2]) for lsn, found in (now, last)))} <= {"u", "d"}
+        assert (True, "s") in compare(now, last) and not {(False, "s"), (True, "d")} & (compare(now, last) | compare(base, last))
 
 
 @pytest.fixture
@@ -116,17 +116,19 @@ def test_an_undo_does_not_write_into_the_row_that_has_reused_a_key(people):
 
 @pytest.mark.long
 def test_merges_pass_on_which_rows_are_the_same(people):
-    dev, other = people.child(), people.child()
-    dev.sql(replace(1) + "; INSERT INTO person VALUES (3, 'cy', 0)")
+    dev, other, third = people.child(), people.child(), people.child()
+    dev.sql(replace(1) + "; INSERT INTO person VALUES (3, 'cy', 0); UPDATE person SET name = 'rob' WHERE id = 2")
     merge(dev, people)  # It writes the new row 1 as an update.
+    third.sql("INSERT INTO note VALUES (2)")
+    merge(third, people)
     other.sql("INSERT INTO note VALUES (1)")
     assert "target may have given the key (1)" in stop_of(people, "merge", other.id)
     assert "source may have given the key (1)" in stop_of(people, "merge", people.id, "--into", other.id)
     for source, target in [(dev, people), (people, dev), (dev, people)]:
         dev.sql("UPDATE person SET name = name || '!'")
-        people.sql("UPDATE person SET points = points + 1")
+        people.sql("SELECT FROM person FOR UPDATE; UPDATE person SET points = points + 1")
         merge(source, target)
-    assert rows(people, "TABLE person ORDER BY id") == [(1, "eve!!!", 3), (2, "bob!!!", 3), (3, "cy!!!", 3)]
+    assert rows(people, "TABLE person ORDER BY id") == [(1, "eve!!!", 3), (2, "rob!!!", 3), (3, "cy!!!", 3)]
     people.sql(replace(3))
     dev.sql("INSERT INTO note VALUES (3)")
     assert "the key (3)" in stop_of(people, "merge", dev.id)
@@ -140,3 +142,39 @@ def test_a_row_is_followed_through_the_merges_own_migration(people, tmp_path):
     people.sql("UPDATE person SET points = 5")
     merge(dev, people, "--migration", str(file), "--with-rows")
     assert rows(people, "SELECT loud, points FROM note JOIN person ON id = person") == [("ANN", 5)]
+
+
+@pytest.mark.long
+def test_a_resolution_that_overwrites_a_row_does_not_hide_that_from_other_branches(people):
+    dev = people.child()
+    people.sql("INSERT INTO person VALUES (3, 'cy', 0)")
+    other = people.child()
+    dev.sql("INSERT INTO person VALUES (3, 'eve', 0)")
+    merge(dev, people, "--on-conflict", "source")
+    other.sql("UPDATE person SET points = 5 WHERE id = 3")
+    stop_of(people, "merge", other.id)
+
+
+@pytest.mark.long
+def test_merged_rows_are_recognized_by_their_stored_keys_even_without_an_index(people):
+    dev = people.child()
+    dev.sql("""CREATE TABLE t (a bool, b text, c int, d text, id bigint, code text, n int, PRIMARY KEY (code, id));
+               INSERT INTO t (a, b, d, id, code) VALUES (true, 'x', 'y', 1, 'k'), (true, 'x', 'z', 2, 'k')""")
+    merge(dev, people)
+    people.sql("UPDATE t SET a = NULL, b = repeat('x', 201), c = 1")
+    dev.sql("UPDATE t SET n = id")
+    merge(dev, people)
+    people.sql("ALTER TABLE t DROP CONSTRAINT t_pkey; UPDATE t SET id = 3 - id; ALTER TABLE t ADD PRIMARY KEY (code, id)")
+    dev.sql("UPDATE t SET c = 7 WHERE id = 1")
+    stop_of(people, "merge", dev.id, "--on-conflict", "source")
+
+
+@pytest.mark.long
+def test_a_request_that_is_too_large_ends_the_job(people):
+    dev = people.child()
+    dev.sql("UPDATE person SET points = 1")
+    merge(dev, people)
+    people.sql("UPDATE helium.merges SET source_timeline_id = repeat('a', 70000000)")
+    other = people.child()
+    other.sql("UPDATE person SET points = 2")
+    assert "too large" in run(people, "merge", other.id, "--yes", check=False).stderr

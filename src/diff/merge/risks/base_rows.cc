@@ -103,9 +103,9 @@ Result<Session*> BaseRows::session() {
   return session_.get();
 }
 
-Result<OtherRows> BaseRows::find_other_rows(Session& target, const std::vector<TuplePair>& pairs) {
-  HELIUM_TRY(session());
-  HELIUM_ASSIGN(OtherRows found, diff::find_other_rows(*session_, target, pairs));
+Result<OtherRows> BaseRows::find_other_rows(const KeyInState& base, const KeyInState& target,
+                                            const std::vector<TuplePair>& pairs) {
+  HELIUM_ASSIGN(OtherRows found, diff::find_other_rows(base, target, pairs));
   if (!found.has_missing_tuple) return found;
   // The merge's own SQL or an asynchronous commit has written that tuple. Any later commit makes the WAL writer flush
   // it.
@@ -118,7 +118,7 @@ Result<OtherRows> BaseRows::find_other_rows(Session& target, const std::vector<T
                   other->query_one("SELECT pg_current_wal_flush_lsn() >= $1 FROM pg_sleep(0.005)", {end.text(0)}));
     is_flushed = row.boolean(0);
   }
-  return diff::find_other_rows(*session_, target, pairs);
+  return diff::find_other_rows(base, target, pairs);
 }
 
 Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& query) {

@@ -59,8 +59,15 @@ class BaseRows {
   Result<std::string> describe_new_rows(Session& target, const std::string& table,
                                         const std::optional<schema::Fork>& fork);
 
-  // Compares tuples of the base with tuples of the target. require_base() must have returned true.
-  Result<OtherRows> find_other_rows(Session& target, const std::vector<TuplePair>& pairs);
+  // Returns true if a tuple of the target with this xmin may have been committed after the fork. A job whose changed
+  // blocks are not known must name a base for that.
+  bool may_be_new(uint32_t xmin) const {
+    if (changes_.floor_xid == 0) return !connection_.is_null();
+    return static_cast<int32_t>(xmin - static_cast<uint32_t>(changes_.floor_xid)) >= 0;
+  }
+  // Compares tuples of the base with tuples of the target.
+  Result<OtherRows> find_other_rows(const KeyInState& base, const KeyInState& target,
+                                    const std::vector<TuplePair>& pairs);
 
   // Connects on the first call. require_base() must have returned true.
   Result<Session*> session();

@@ -7,6 +7,8 @@
 #include "common/base/text/json.h"
 #include "diff/base/queries.h"
 #include "diff/merge/risks/keys_reused_in_target.h"
+#include "diff/base/quote.h"
+#include "diff/schema/sql_text.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -87,8 +89,7 @@ void add_reused_key(const MergeInput& input, const std::string& table, const cha
        .message =
            fmt::format("the {} may have given {} of table {} to another row, so {}", side, key, table, consequence),
        .hint =
-           "A key was deleted or changed and then used again. Helium must also assume that if the table was rewritten, "
-           "or if the row's change has left the restore window. Compare the rows with 'helium diff'.",
+           "A key was deleted or changed and then used again. Helium must also assume that if it cannot follow the row, as through a rewrite of the table or beyond the restore window. Compare the rows with 'helium diff'.",
        .object = table,
        .causes = {fmt::format("of table {} to another row, so {}", table, consequence)}});
 }
@@ -113,6 +114,37 @@ constexpr const char* kReferences = R"(
   WHERE (confrelid = $1::oid OR pg_partition_root(confrelid) = $1::oid) AND conparentid = 0
   GROUP BY conname, 1 ORDER BY conname)";
 
+// Appends rows like those of kReferences, for the foreign keys that only the second script will create.
+void add_references_of_source(const schema::SchemaMerge& merge, const StagedTable& table,
+                              std::vector<Row>& references) {
+  const schema::Catalog& source = merge.source().b;
+  const schema::ObjectId own = source.find_relation(table.changes().b->oid);
+  const auto refers_to_it = [&](const schema::Object& key) {
+    return schema::is_foreign_key(key) && key.link != schema::kNone && source.root_of(key.link) == source.root_of(own);
+  };
+  if (own == schema::kNone || !merge.has_changes() || std::ranges::none_of(source.objects, refers_to_it)) return;
+  for (const ColumnPairs& pairs : list_foreign_keys(merge)) {
+    if (pairs[0].second == schema::kNone || source.root_of(source[pairs[0].second].parent) != source.root_of(own))
+      continue;
+    const auto other = merge.target_relation(source[source[pairs[0].first].parent].oid);
+    std::vector<std::string> names, conditions;
+    for (const auto& [from, to] : pairs) {
+      if (!other || from == schema::kNone || to == schema::kNone || !other->columns.contains(source[from].name)) break;
+      for (const Column& column : table.layout().columns) {
+        if (column.role == ColumnRole::kTargetOnly || table.changes().columns[column.position].name != source[to].name)
+          continue;
+        names.push_back(column.name);
+        conditions.push_back(fmt::format("p.{} {} t.{}", quote_identifier(column.name),
+                                         column.equality.empty() ? "=" : column.equality,
+                                         quote_identifier(other->columns.at(source[from].name).name)));
+      }
+    }
+    if (names.size() == pairs.size())
+      references.push_back({{schema::identifier(other->schema) + "." + schema::identifier(other->name),
+                             nlohmann::json(names).dump(), fmt::format("{}", fmt::join(conditions, " AND "))}});
+  }
+}
+
 // Takes a row of kReferences. Returns true if the source has moved a referenced value to a row with another key.
 Result<bool> is_referenced_value_moved(Session& session, const StagedTable& table, const Row& reference) {
   const std::vector<Column>& columns = table.layout().columns;
@@ -131,9 +163,10 @@ Result<bool> is_referenced_value_moved(Session& session, const StagedTable& tabl
 // The target's new rows would have followed or prevented a changed key. Instead they would refer to the row that has
 // reused it.
 Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
-                                       const StagedTable& table, Outcome& outcome) {
+                                       const schema::SchemaMerge& merge, const StagedTable& table, Outcome& outcome) {
   const TableLayout& layout = table.layout();
-  HELIUM_ASSIGN(const std::vector<Row> referring, session.query(kReferences, {std::to_string(layout.root_oid)}));
+  HELIUM_ASSIGN(std::vector<Row> referring, session.query(kReferences, {std::to_string(layout.root_oid)}));
+  add_references_of_source(merge, table, referring);
   std::set<std::string> reported;
   for (const Row& reference : referring) {
     const std::string& other = reference.text(0);
@@ -167,8 +200,10 @@ Status check_changes_of_replaced_rows(Session& session, const MergeInput& input,
     for (size_t i = 0; i < layout.columns.size() && row.base && row.source; ++i) {
       const Column& column = layout.columns[i];
       const Value value = target.value(1 + i);
-      if (column.role == ColumnRole::kKey || column.role == ColumnRole::kNew) continue;
-      if (value != (*row.base)[i] && (value != (*row.source)[i] || column.rule == Rule::kSum)) found = target.number(0);
+      const bool is_changed =
+          column.role == ColumnRole::kKey ? !value : column.role != ColumnRole::kNew && value != (*row.base)[i];
+      const bool is_only_converted = !column.converted_from.empty() && value == (*row.source)[i];
+      if (is_changed && !is_only_converted) found = target.number(0);
     }
     return {};
   }));
@@ -198,8 +233,8 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
     if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
-    if (writes.updated + writes.deleted > 0)
-      HELIUM_TRY(check_references_to_reused_keys(session, base, input, table, outcome));
+    if (writes.updated + writes.deleted > 0 || table.has_replaced_rows())
+      HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, table, outcome));
     if (table.has_replaced_rows()) HELIUM_TRY(check_changes_of_replaced_rows(session, input, table, outcome));
   }
   HELIUM_ASSIGN(const std::set<ReusedKey> reused, find_keys_reused_in_target(session, base, merge, tables));

@@ -24,6 +24,8 @@ struct KeyUse {
   std::vector<size_t> positions{};      // in the layout of `changes`
   std::vector<schema::ObjectId> key{};  // the columns of the base, in the same order
   bool is_reference = false;
+  std::vector<size_t> positions_in_diff{};
+  bool is_staged = true;  // A generated column is not.
 };
 
 // A table in the base or in the target. The names are quoted.
@@ -31,6 +33,7 @@ struct KeyedTable {
   Session* session;
   std::string name{};
   std::vector<std::string> key{}, values{};
+  std::vector<std::string> unquoted_key{};
   std::vector<std::string> operators{};  // the equality of each column of the key
 };
 
@@ -105,6 +108,7 @@ class ReusedKeySearch {
       : target_(target), base_(base), in_target_(in_target), use_(use), table_(in_target.a[use.key.at(0)].parent) {}
 
   Result<FoundKey> run() {
+    if (!use_.is_staged) return search_values_of_diff();
     const RowSql& sql = use_.changes->sql();
     HELIUM_TRY(
         target_.execute("DECLARE used_keys CURSOR FOR " +
@@ -117,7 +121,7 @@ class ReusedKeySearch {
         ++fetched;
         if (use_.is_reference) {
           keys.push_back(std::move(row.values));
-        } else if (use_.changes->differs_from_base(row)) {
+        } else if (base_.may_be_new(row.oid(row.values.size() - 1)) || use_.changes->differs_from_base(row)) {
           Values& key = keys.emplace_back();
           for (const size_t i : use_.positions) key.push_back(row.value(1 + i));
         }
@@ -131,6 +135,24 @@ class ReusedKeySearch {
   }
 
  private:
+  Result<FoundKey> search_values_of_diff() {
+    FoundKey found;
+    std::vector<Values> keys;
+    const auto search = [&]() -> Status {
+      if (!found && !keys.empty() && base_.require_base()) {
+        HELIUM_ASSIGN(found, find_reused(keys));
+      }
+      keys.clear();
+      return {};
+    };
+    HELIUM_TRY(use_.changes->read_new_values(use_.positions_in_diff, [&](Values key) {
+      keys.push_back(std::move(key));
+      return keys.size() < kKeysPerBatch ? Status() : search();
+    }));
+    HELIUM_TRY(search());
+    return found;
+  }
+
   bool is_other_column(schema::ObjectId id) const {
     const schema::Object& column = in_target_.a[id];
     return column.kind == schema::Kind::kColumn && column.parent == table_ && !column.has("generated") &&
@@ -156,6 +178,8 @@ class ReusedKeySearch {
         (before.*list).push_back("t." + quote_identifier(base[id].name));
         (now.*list).push_back("t." + quote_identifier(row.text(1)));
         if (list == &KeyedTable::key) {
+          before.unquoted_key.push_back(base[id].name);
+          now.unquoted_key.push_back(row.text(1));
           before.operators.push_back(equality_of(indexes_of_base, base[id].name));
           now.operators.push_back(equality_of(indexes, row.text(1)));
         }
@@ -171,17 +195,19 @@ class ReusedKeySearch {
   Result<FoundKey> find_reused(const std::vector<Values>& keys) {
     HELIUM_ASSIGN(const auto tables, describe_tables());
     const auto& [in_base, in_target] = tables;
-    if (in_base.values.empty() || in_base.key.size() < use_.key.size()) return std::nullopt;
+    if (in_base.key.size() < use_.key.size()) return std::nullopt;
     HELIUM_ASSIGN(const RowsByKey before, look_up_rows(in_base, keys));
     HELIUM_ASSIGN(const RowsByKey now, look_up_rows(in_target, keys));
     if (!before || !now) return keys.front();
     std::vector<TuplePair> changed;
     for (int64_t i = 0; i < std::ssize(keys); ++i) {
       const auto old = before->find(keys[i]), present = now->find(keys[i]);
-      if (old != before->end() && present != now->end() && old->second.hash != present->second.hash)
-        changed.push_back({old->second.address, present->second.address, i});
+      if (old == before->end() || present == now->end()) continue;
+      const TuplePair pair{old->second.address, present->second.address, i, old->second.hash == present->second.hash};
+      if (!pair.has_equal_values || pair.a != pair.b) changed.push_back(pair);
     }
-    HELIUM_ASSIGN(const OtherRows others, base_.find_other_rows(target_, changed));
+    HELIUM_ASSIGN(const OtherRows others, base_.find_other_rows({*in_base.session, in_base.unquoted_key},
+                                                                {target_, in_target.unquoted_key}, changed));
     return others.ids.empty() ? FoundKey() : keys[others.ids[0]];
   }
 
@@ -205,16 +231,16 @@ bool add_used_column(KeyUse& use, const schema::Comparison& diff, schema::Object
   });
   use.positions.push_back(found - staged.begin());
   use.key.push_back(diff.matching.to_a[key_column]);
-  return found != staged.end();
+  use.is_staged &= found != staged.end();
+  const std::vector<DiffColumn>& in_diff = use.changes->changes().columns;
+  const auto stored = std::ranges::find(in_diff, diff.b[column].name, &DiffColumn::name);
+  use.positions_in_diff.push_back(stored - in_diff.begin());
+  return found != staged.end() || (stored != in_diff.end() && stored->is_generated);
 }
 
 std::optional<KeyUse> find_use_by_updates(const schema::Comparison& diff, const schema::CatalogIndex& index,
                                           const StagedTable& changes, schema::ObjectId table) {
-  const std::vector<Column>& columns = changes.layout().columns;
-  // With a single other column and no rule, the changes of both sides conflict anyway.
-  const bool can_combine = columns.size() > changes.changes().key.size() + 1 ||
-                           std::ranges::any_of(columns, [](const Column& each) { return each.rule != Rule::kNone; });
-  if (changes.outcome().writes.updated == 0 || !can_combine) return std::nullopt;
+  if (changes.outcome().writes.updated + changes.outcome().writes.deleted == 0) return std::nullopt;
   KeyUse use{&changes};
   for (const size_t position : changes.changes().key) {
     const schema::ObjectId id = index.find_part(table, schema::Kind::kColumn, changes.changes().columns[position].name);
@@ -222,9 +248,6 @@ std::optional<KeyUse> find_use_by_updates(const schema::Comparison& diff, const 
   }
   return use;
 }
-
-// Pairs each referring column of a foreign key with the referenced one, as objects of the source or kNone.
-using ColumnPairs = std::vector<std::pair<schema::ObjectId, schema::ObjectId>>;
 
 void add_foreign_keys(const schema::Catalog& catalog, const auto& to_source, std::set<ColumnPairs>& keys) {
   const schema::CatalogIndex index(catalog);
@@ -246,18 +269,12 @@ void add_foreign_keys(const schema::Catalog& catalog, const auto& to_source, std
 
 std::vector<KeyUse> find_key_uses(const schema::SchemaMerge& merge, const std::list<StagedTable>& tables) {
   const schema::Comparison& diff = merge.source();
-  const auto from_target = [&](schema::ObjectId id) {
-    const schema::ObjectId in_base = merge.target().matching.to_a[id];
-    return in_base == schema::kNone ? in_base : diff.matching.to_b[in_base];
-  };
-  std::set<ColumnPairs> foreign_keys;
-  add_foreign_keys(diff.b, std::identity(), foreign_keys);
-  add_foreign_keys(merge.target().b, from_target, foreign_keys);
+  const std::set<ColumnPairs> foreign_keys = list_foreign_keys(merge);
   const schema::CatalogIndex index(diff.b);
   std::vector<KeyUse> uses;
   for (const StagedTable& changes : tables) {
     const schema::ObjectId table = diff.b.find_relation(changes.changes().b->oid);
-    if (table == schema::kNone || changes.outcome().writes.inserted + changes.outcome().writes.updated == 0) continue;
+    if (table == schema::kNone || changes.outcome().writes == WriteCounts()) continue;
     if (const auto use = find_use_by_updates(diff, index, changes, table); use && !use->key.empty())
       uses.push_back(*use);
     for (const ColumnPairs& pairs : foreign_keys) {
@@ -271,6 +288,18 @@ std::vector<KeyUse> find_key_uses(const schema::SchemaMerge& merge, const std::l
 }
 
 }  // namespace
+
+std::set<ColumnPairs> list_foreign_keys(const schema::SchemaMerge& merge) {
+  const schema::Comparison& diff = merge.source();
+  const auto from_target = [&](schema::ObjectId id) {
+    const schema::ObjectId in_base = merge.target().matching.to_a[id];
+    return in_base == schema::kNone ? in_base : diff.matching.to_b[in_base];
+  };
+  std::set<ColumnPairs> foreign_keys;
+  add_foreign_keys(diff.b, std::identity(), foreign_keys);
+  add_foreign_keys(merge.target().b, from_target, foreign_keys);
+  return foreign_keys;
+}
 
 Result<std::set<ReusedKey>> find_keys_reused_in_target(Session& target, BaseRows& base,
                                                        const schema::SchemaMerge& merge,

@@ -1,7 +1,5 @@
 // Finds keys that the target has given to another row since the base, and that the source's changes use: as the key of
-// an updated row, or in a foreign key. A merge would join those changes with an unrelated row.
-//
-// A row that has all values of the base's row counts as that row. For the others, diff/base/row_identity.h decides.
+// a changed row, or in a foreign key. A merge would join those changes with an unrelated row.
 
 #pragma once
 
@@ -13,6 +11,11 @@
 #include "diff/merge/rows/staged_table.h"
 
 namespace helium::diff::merge {
+
+// Pairs each referring column of a foreign key with the referenced one, as objects of the source or kNone.
+using ColumnPairs = std::vector<std::pair<schema::ObjectId, schema::ObjectId>>;
+// Returns the foreign keys that either side has on the source's columns.
+std::set<ColumnPairs> list_foreign_keys(const schema::SchemaMerge& merge);
 
 struct ReusedKey {
   std::string table;          // the table that has the key

@@ -124,7 +124,7 @@ std::string RowSql::lock_rows() const {
                        target(), stage_);
   }
   return fmt::format(
-      "SELECT count(*) FROM (SELECT FROM {} t JOIN {} s ON {} WHERE s.op <> 'i' FOR NO KEY UPDATE OF t) locked",
+      "SELECT count(*) FROM (SELECT FROM {} t JOIN {} s ON {} WHERE s.op IN ('u', 'd') FOR NO KEY UPDATE OF t) locked",
       target(), stage_, keys_match());
 }
 
@@ -183,14 +183,20 @@ std::string RowSql::select_rows_where(const std::string& condition) const {
   return fmt::format("SELECT 0{} FROM {} t WHERE {}", all_target_values(), target(), condition);
 }
 
+std::string RowSql::lock_replaced_rows() const {
+  return fmt::format(
+      "SELECT count(*) FROM (SELECT FROM {} t JOIN {} s ON {} WHERE s.is_replaced FOR UPDATE OF t) locked", target(),
+      stage_, keys_match());
+}
+
 std::string RowSql::select_replaced_rows() const {
-  return fmt::format("SELECT s.id AS ctid{} FROM {} s JOIN {} t ON {} WHERE s.is_replaced", all_target_values(), stage_,
-                     target(), keys_match());
+  return fmt::format("SELECT s.id AS ctid{} FROM {} s LEFT JOIN {} t ON {} WHERE s.is_replaced", all_target_values(),
+                     stage_, target(), keys_match());
 }
 
 std::string RowSql::select_updated_rows() const {
-  return fmt::format("SELECT s.old_hash{} FROM {} s JOIN {} t ON {} WHERE s.op = 'u'", all_target_values(), stage_,
-                     target(), keys_match());
+  return fmt::format("SELECT s.old_hash{}, t.xmin FROM {} s JOIN {} t ON {} WHERE s.op IN ('u', 'd')",
+                     all_target_values(), stage_, target(), keys_match());
 }
 
 std::string RowSql::select_written_values(const std::vector<size_t>& columns) const {

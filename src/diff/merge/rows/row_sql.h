@@ -5,7 +5,7 @@
 // | column | contents |
 // | --- | --- |
 // | id | RowChange::id |
-// | op | 'i' for an insert, 'u' for an update, or 'd' for a delete |
+// | op | 'i' for an insert, 'u' for an update, 'd' for a delete, or 'r' for a replaced row with equal values |
 // | copies | the number of equal rows. Only a table without a key has this column. |
 // | old_hash, new_hash | hashes of the row's values without its key. Only a table with a key has these columns. |
 // | is_replaced | RowChange::is_replaced, also only with a key |
@@ -71,7 +71,9 @@ class RowSql {
   // Selects the id and all columns of the target's row for each update that is_replaced. The id has the name ctid,
   // which no column can have.
   std::string select_replaced_rows() const;
-  // Selects old_hash and all columns of the target's row for each update.
+  // The WAL record of an update shows this lock, which tells later merges that the row was replaced.
+  std::string lock_replaced_rows() const;
+  // Selects old_hash, all columns and the xmin of the target's row for each update and delete.
   std::string select_updated_rows() const;
   // Selects the distinct values that these columns get in the changes that write any of them. It leaves out those with
   // a NULL.

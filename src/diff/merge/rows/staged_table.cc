@@ -171,8 +171,11 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
       append(kNullField);
     }
   }
-  if (!has_effect) return {};
   has_replaced_rows_ |= change.is_replaced;
+  if (!has_effect) {
+    line[line.find('u')] = 'r';
+    return change.is_replaced ? session_.copy_line(line) : Status();
+  }
   count_of(outcome_.writes, has_old, has_new) += static_cast<int64_t>(change.count);
   return session_.copy_line(line);
 }
@@ -239,7 +242,10 @@ Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
       return {};
     }
   }
-  return decide_rows_with_key(log, problems);
+  if (has_replaced_rows_) HELIUM_TRY(session_.execute(fmt::format("DELETE FROM {} WHERE op = 'r'", sql_.stage())));
+  HELIUM_TRY(decide_rows_with_key(log, problems));
+  if (has_replaced_rows_) HELIUM_TRY(session_.query(sql_.lock_replaced_rows()));
+  return {};
 }
 
 // The cursor does not see the changes that this function makes to the stage.
@@ -257,7 +263,7 @@ Status StagedTable::decide_rows_with_key(ConflictLog& log, std::vector<Problem>&
       HELIUM_ASSIGN(const RowVersion merged, decide_row(versions, log, problems));
       replaced.push_back(row.text(0));
       --count_of(outcome_.writes, versions.base.has_value(), versions.source.has_value());
-      if (merged != versions.target) replacements.push_back(replacement_line(row.number(1), versions.target, merged));
+      if (merged != versions.target) replacements.push_back(replacement_line(row.number(1), versions, merged));
       return {};
     }));
     if (!replaced.empty()) {
@@ -295,6 +301,19 @@ Status StagedTable::decide_rows_without_key(ConflictLog& log) {
   return {};
 }
 
+Status StagedTable::read_new_values(const std::vector<size_t>& positions,
+                                    const std::function<Status(Values)>& visit) const {
+  return read_changes({}, [&](const RowChange& change) -> Result<bool> {
+    if (change.change == Change::kDelete) return true;
+    const std::optional<Values> fields = decode_copy_line(change.new_line, changes_.columns.size());
+    if (!fields) return malformed_row(changes_);
+    Values values;
+    for (const size_t position : positions) values.push_back(fields->at(position));
+    if (std::ranges::count(values, Value()) == 0) HELIUM_TRY(visit(std::move(values)));
+    return true;
+  });
+}
+
 Result<RowVersions> StagedTable::read_change(int64_t id) const {
   const auto decode = [this](std::string_view line) -> Result<RowVersion> {
     std::optional<Values> fields = decode_copy_line(line, changes_.columns.size());
@@ -307,6 +326,7 @@ Result<RowVersions> StagedTable::read_change(int64_t id) const {
   };
   RowVersions row;
   HELIUM_TRY(read_changes({.after_id = id - 1, .limit = 1}, [&](const RowChange& change) -> Result<bool> {
+    row.is_replaced = change.is_replaced || change.change == Change::kInsert;
     if (change.change != Change::kInsert) {
       HELIUM_ASSIGN(row.base, decode(change.old_line));
     }
@@ -362,11 +382,13 @@ Result<RowVersion> StagedTable::decide_row(const RowVersions& row, ConflictLog& 
   return row.target;
 }
 
-// Returns a row for the stage that turns `target` into `merged`, and counts it. The write only needs to know which
-// columns change, so an empty string serves as the old value.
-std::string StagedTable::replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged) {
+// Returns a row for the stage that turns the target's row into `merged`, and counts it. The write only needs to know
+// which columns change, so an empty string serves as the old value.
+std::string StagedTable::replacement_line(int64_t id, const RowVersions& row, const RowVersion& merged) {
+  const RowVersion& target = row.target;
+  has_replaced_rows_ |= row.is_replaced;
   ++count_of(outcome_.writes, target.has_value(), merged.has_value());
-  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d", Value(), Value(), "f"};
+  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d", Value(), Value(), row.is_replaced ? "t" : "f"};
   for (size_t i = 0; i < layout_.columns.size(); ++i) {
     if (layout_.columns[i].role == ColumnRole::kKey) line.push_back((merged ? *merged : *target)[i]);
     if (!layout_.columns[i].is_written()) continue;

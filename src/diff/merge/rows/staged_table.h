@@ -45,6 +45,8 @@ class StagedTable {
 
   // Returns the base's and the source's row of a staged change. It does not use the session.
   Result<RowVersions> read_change(int64_t id) const;
+  // Passes these of DiffTable::columns for each inserted or updated row that has no NULL in them.
+  Status read_new_values(const std::vector<size_t>& positions, const std::function<Status(Values)>& visit) const;
   // Takes a row of RowSql::select_updated_rows(). A value whose type has changed may count as different.
   bool differs_from_base(const Row& updated) const;
 
@@ -66,7 +68,7 @@ class StagedTable {
   Status decide_rows_without_key(ConflictLog& log);
   Result<RowVersions> read_diverged(const Row& diverged) const;
   Result<RowVersion> decide_row(const RowVersions& row, ConflictLog& log, std::vector<Problem>& problems);
-  std::string replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged);
+  std::string replacement_line(int64_t id, const RowVersions& row, const RowVersion& merged);
 
   Session& session_;
   const DiffReader& diff_;

@@ -75,6 +75,7 @@ struct RowVersions {
   // The results of the rules that PostgreSQL computes, by the position of the column. A rule that had to work on NULL
   // has none.
   std::map<size_t, std::string> computed;
+  bool is_replaced = false;  // The source's row may be another one than the target's.
 
   const Values& any() const { return source ? *source : *base; }
 };
