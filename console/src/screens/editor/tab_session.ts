@@ -80,6 +80,21 @@ async function withRollback<T>(connection: Connection, work: () => Promise<T>) {
   }
 }
 
+/**
+ * Returns a value that changes when this transaction writes a row, also of a catalog, or uses a sequence. The end of the
+ * WAL serves only without statistics, because other sessions move it too.
+ */
+async function ownWrites(connection: Connection) {
+  const { rows } = await connection.query(
+    `SELECT pg_catalog.current_setting('track_counts'), pg_catalog.sum(CASE relkind
+       WHEN 'S' THEN pg_catalog.pg_stat_get_xact_blocks_fetched(oid)
+       ELSE pg_catalog.pg_stat_get_xact_tuples_inserted(oid) + pg_catalog.pg_stat_get_xact_tuples_updated(oid) +
+            pg_catalog.pg_stat_get_xact_tuples_deleted(oid) END * oid::pg_catalog.int8::numeric)
+     FROM pg_catalog.pg_class WHERE relkind IN ('r', 'm', 'S')`,
+  );
+  return rows[0]![0] === 'on' ? rows[0]![1] : walPosition(connection);
+}
+
 /** Returns the end of the WAL, which is "0/0" on a read-only compute. */
 async function walPosition(connection: Connection) {
   const { rows } = await connection.query(
@@ -248,6 +263,7 @@ export class TabSession {
     if (wasIdle) this.transactionLog = new TransactionLog();
     const needsLsn = this.onCommit && (wasIdle || (connection.status === 'open' && COMMIT_OR_QUERY.test(sql)));
     const lsn = needsLsn ? await walPosition(connection) : '';
+    const earlierWrites = needsLsn && !wasIdle ? await ownWrites(connection) : '';
     let tag = await connection.start(sql, isLast ? PAGE_ROWS : 0, sink);
     // A statement that writes must reach its end and commit now, not when the user stops scrolling.
     if (tag === undefined && (await connection.hasWritten())) tag = await connection.fetch(0, sink);
@@ -256,7 +272,7 @@ export class TabSession {
     let hasWritten = this.onCommit !== undefined && QUERY_TAG.test(tag) && (await connection.hasWritten());
     await connection.finish();
     // An earlier statement of the transaction may have been the one that wrote.
-    if (hasWritten && !wasIdle) hasWritten = (await walPosition(connection)) !== lsn;
+    if (hasWritten && !wasIdle) hasWritten = (await ownWrites(connection)) !== earlierWrites;
     if (this.onCommit) {
       const statements = this.transactionLog.add({ sql, tag, hasWritten, status: connection.status });
       if (statements.length > 0) this.onCommit({ database: this.target.database, lsn, statements });
