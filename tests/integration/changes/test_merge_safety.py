@@ -436,3 +436,14 @@ def test_neither_equal_values_nor_a_rule_nor_a_resolution_hides_a_reused_key(for
     assert {each["object"].removeprefix("public.") for each in problems if "to another row" in each["message"]} == set(cases) - {"unused"}
     f.merge(accept=["missed_rows", "changed_key"], **options)
     assert f.target.sql("TABLE unused ORDER BY id") == [(2, 0), (3, 0), (9, 9)]
+
+
+@pytest.mark.parametrize("undo", [False, True])
+def test_a_table_that_is_left_out_does_not_come_to_refer_to_other_rows_and_all_keys_are_named(fork, undo):
+    f = fork("""CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c');
+                CREATE TABLE line (id int REFERENCES t ON DELETE CASCADE); INSERT INTO line VALUES (1), (2), (3)""")
+    f.change("DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (1), (2); UPDATE t SET name = 'x'", tables=["t"], for_undo=undo)
+    options = {"undo": undo, "base_lsn": "0/20000000"}
+    assert "the keys (1), (2) of table public.t" in f.blocked("changed_key", **options)["message"]
+    f.diff(tables=["t", "line"], for_undo=undo)
+    f.merge(**options)

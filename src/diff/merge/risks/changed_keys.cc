@@ -9,6 +9,7 @@
 #include "diff/merge/risks/keys_reused_in_target.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
+#include "diff/merge/rows/target_table.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -18,7 +19,7 @@ void add_changed_key(const MergeInput& input, const std::string& table, std::str
       input.is_undo ? "Compare the rows with 'helium diff'."
       : !input.migration.empty()
           ? "Merge without --with-rows, and write the other rows in the target yourself."
-          : "Find the row with 'helium diff', and make the same change of its key on the other branch.";
+          : "Find the row with 'helium diff'. If its key was changed, revert the other side's change of it, and repeat that after the merge.";
   add_risk(input, outcome, {.kind = "changed_key", .message = std::move(message), .hint = hint, .object = table});
 }
 
@@ -94,14 +95,23 @@ void add_reused_key(const MergeInput& input, const std::string& table, const cha
        .causes = {fmt::format("of table {} to another row, so {}", table, consequence)}});
 }
 
-// Takes the id of an update, or 0.
-Result<std::string> describe_key(const StagedTable& table, int64_t id) {
-  if (id == 0) return "a key";
-  HELIUM_ASSIGN(const RowVersions row, table.read_change(id));
-  std::vector<std::string> texts;
-  for (size_t i = 0; i < table.layout().columns.size(); ++i)
-    if (table.layout().columns[i].role == ColumnRole::kKey) texts.push_back(row.any()[i].value_or(""));
-  return fmt::format("the key ({})", fmt::join(texts, ", "));
+// One --accept covers all of them, so the message has their number and names many. `keys` may be only the first ones.
+std::string describe_keys(const std::vector<std::string>& keys, size_t count) {
+  if (keys.empty()) return "a key";
+  return fmt::format("the {} ({}){}", count == 1 ? "key" : "keys", fmt::join(keys, "), ("),
+                     count > keys.size() ? fmt::format(" and {} more", count - keys.size()) : "");
+}
+
+Result<std::string> describe_keys(const StagedTable& table, const std::vector<int64_t>& ids) {
+  std::vector<std::string> keys;
+  for (size_t k = 0; k < std::min(ids.size(), kNamedKeysMax); ++k) {
+    HELIUM_ASSIGN(const RowVersions row, table.read_change(ids[k]));
+    std::vector<std::string> texts;
+    for (size_t i = 0; i < table.layout().columns.size(); ++i)
+      if (table.layout().columns[i].role == ColumnRole::kKey) texts.push_back(row.any()[i].value_or(""));
+    keys.push_back(schema::join(texts));
+  }
+  return describe_keys(keys, ids.size());
 }
 
 // Returns the referring table, the referenced columns, and the condition that joins a row p with a referring row t.
@@ -163,7 +173,8 @@ Result<bool> is_referenced_value_moved(Session& session, const StagedTable& tabl
 // The target's new rows would have followed or prevented a changed key. Instead they would refer to the row that has
 // reused it.
 Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
-                                       const schema::SchemaMerge& merge, const StagedTable& table, Outcome& outcome) {
+                                       const schema::SchemaMerge& merge, const std::list<StagedTable>& tables,
+                                       const StagedTable& table, Outcome& outcome) {
   const TableLayout& layout = table.layout();
   HELIUM_ASSIGN(std::vector<Row> referring, session.query(kReferences, {std::to_string(layout.root_oid)}));
   add_references_of_source(merge, table, referring);
@@ -172,16 +183,23 @@ Status check_references_to_reused_keys(Session& session, BaseRows& base, const M
     const std::string& other = reference.text(0);
     HELIUM_ASSIGN(const bool is_moved, is_referenced_value_moved(session, table, reference));
     if (!(is_moved || table.has_replaced_rows()) || reported.contains(other)) continue;
-    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, other, input.fork));
+    // The old references of a table that is left out do not follow the key either.
+    HELIUM_ASSIGN(const uint32_t oid, find_relation(session, other));
+    const bool is_left_out = table.is_in_partial_diff() && std::ranges::none_of(tables, [&](const StagedTable& each) {
+                               return each.layout().oid == oid;
+                             });
+    HELIUM_ASSIGN(const std::string is_new,
+                  is_left_out ? Result<std::string>("true") : base.describe_new_rows(session, other, input.fork));
     if (base.is_missed()) return {};
+    // The result is NULL, or a list with the ids of the changes if they are known.
     const std::string query = is_moved
-                                  ? fmt::format("SELECT 0 FROM {} t WHERE {}", other, is_new)
-                                  : fmt::format("SELECT p.ctid FROM ({}) p JOIN {} t ON {} WHERE {}",
+                                  ? fmt::format("SELECT (SELECT '[]' FROM {} t WHERE {} LIMIT 1)", other, is_new)
+                                  : fmt::format("SELECT json_agg(DISTINCT p.ctid) FROM ({}) p JOIN {} t ON {} WHERE {}",
                                                 table.sql().select_replaced_rows(), other, reference.text(2), is_new);
-    // The result is the id of a change, or 0 if that is not known.
-    HELIUM_ASSIGN(const std::optional<std::string> found, try_read_line(session, "SELECT (" + query + " LIMIT 1)"));
+    HELIUM_ASSIGN(const std::optional<std::string> found, try_read_line(session, query));
     if (found && !decode_copy_field(*found)) continue;
-    HELIUM_ASSIGN(const std::string key, describe_key(table, found ? std::atoll(found->c_str()) : 0));
+    HELIUM_ASSIGN(const std::string key,
+                  describe_keys(table, parse_json(found.value_or("[]")).get<std::vector<int64_t>>()));
     reported.insert(other);
     add_reused_key(input, layout.display_name(), "source", key,
                    fmt::format("the target's rows in {} could refer to an unrelated one", other), outcome);
@@ -193,9 +211,8 @@ Status check_references_to_reused_keys(Session& session, BaseRows& base, const M
 Status check_changes_of_replaced_rows(Session& session, const MergeInput& input, const StagedTable& table,
                                       Outcome& outcome) {
   const TableLayout& layout = table.layout();
-  int64_t found = 0;
+  std::vector<int64_t> found;
   HELIUM_TRY(session.for_each_row(table.sql().select_replaced_rows(), {}, [&](Row& target) -> Status {
-    if (found != 0) return {};
     HELIUM_ASSIGN(const RowVersions row, table.read_change(target.number(0)));
     for (size_t i = 0; i < layout.columns.size() && row.base && row.source; ++i) {
       const Column& column = layout.columns[i];
@@ -203,12 +220,14 @@ Status check_changes_of_replaced_rows(Session& session, const MergeInput& input,
       const bool is_changed =
           column.role == ColumnRole::kKey ? !value : column.role != ColumnRole::kNew && value != (*row.base)[i];
       const bool is_only_converted = !column.converted_from.empty() && value == (*row.source)[i];
-      if (is_changed && !is_only_converted) found = target.number(0);
+      if (!is_changed || is_only_converted) continue;
+      found.push_back(target.number(0));
+      break;
     }
     return {};
   }));
-  if (found == 0) return {};
-  HELIUM_ASSIGN(const std::string key, describe_key(table, found));
+  if (found.empty()) return {};
+  HELIUM_ASSIGN(const std::string key, describe_keys(table, found));
   add_reused_key(input, layout.display_name(), "source", key,
                  "the target's change of that row could end up in an unrelated one", outcome);
   return {};
@@ -234,12 +253,12 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
     }
     if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
     if (writes.updated + writes.deleted > 0 || table.has_replaced_rows())
-      HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, table, outcome));
+      HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, tables, table, outcome));
     if (table.has_replaced_rows()) HELIUM_TRY(check_changes_of_replaced_rows(session, input, table, outcome));
   }
   HELIUM_ASSIGN(const std::set<ReusedKey> reused, find_keys_reused_in_target(session, base, merge, tables));
   for (const ReusedKey& key : reused) {
-    add_reused_key(input, key.table, "target", fmt::format("the key ({})", key.value),
+    add_reused_key(input, key.table, "target", describe_keys(key.values, key.count),
                    fmt::format("the source's changes in {} could be joined with an unrelated one", key.changed_table),
                    outcome);
   }

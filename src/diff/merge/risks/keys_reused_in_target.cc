@@ -100,21 +100,24 @@ std::string equality_of(const UniqueIndexes& indexes, const std::string& column)
   return "=";
 }
 
-using FoundKey = std::optional<Values>;
-
 class ReusedKeySearch {
  public:
-  ReusedKeySearch(Session& target, BaseRows& base, const schema::Comparison& in_target, const KeyUse& use)
-      : target_(target), base_(base), in_target_(in_target), use_(use), table_(in_target.a[use.key.at(0)].parent) {}
+  ReusedKeySearch(Session& target, BaseRows& base, const schema::Comparison& in_target, const KeyUse& use,
+                  ReusedKey& found)
+      : target_(target),
+        base_(base),
+        in_target_(in_target),
+        use_(use),
+        found_(found),
+        table_(in_target.a[use.key.at(0)].parent) {}
 
-  Result<FoundKey> run() {
+  Status run() {
     if (!use_.is_staged) return search_values_of_diff();
     const RowSql& sql = use_.changes->sql();
     HELIUM_TRY(
         target_.execute("DECLARE used_keys CURSOR FOR " +
                         (use_.is_reference ? sql.select_written_values(use_.positions) : sql.select_updated_rows())));
-    FoundKey found;
-    for (size_t fetched = kKeysPerBatch; fetched == kKeysPerBatch && !found && !base_.is_missed();) {
+    for (size_t fetched = kKeysPerBatch; fetched == kKeysPerBatch && !base_.is_missed();) {
       std::vector<Values> keys;
       fetched = 0;
       HELIUM_TRY(target_.for_each_row(fmt::format("FETCH {} used_keys", kKeysPerBatch), {}, [&](Row& row) {
@@ -128,19 +131,18 @@ class ReusedKeySearch {
         return Status();
       }));
       if (keys.empty() || !base_.require_base()) continue;
-      HELIUM_ASSIGN(found, find_reused(keys));
+      HELIUM_TRY(find_reused(keys));
     }
     HELIUM_TRY(target_.execute("CLOSE used_keys"));
-    return found;
+    return {};
   }
 
  private:
-  Result<FoundKey> search_values_of_diff() {
-    FoundKey found;
+  Status search_values_of_diff() {
     std::vector<Values> keys;
     const auto search = [&]() -> Status {
-      if (!found && !keys.empty() && base_.require_base()) {
-        HELIUM_ASSIGN(found, find_reused(keys));
+      if (!keys.empty() && base_.require_base()) {
+        HELIUM_TRY(find_reused(keys));
       }
       keys.clear();
       return {};
@@ -150,7 +152,7 @@ class ReusedKeySearch {
       return keys.size() < kKeysPerBatch ? Status() : search();
     }));
     HELIUM_TRY(search());
-    return found;
+    return {};
   }
 
   bool is_other_column(schema::ObjectId id) const {
@@ -192,13 +194,16 @@ class ReusedKeySearch {
     return std::pair(before, now);
   }
 
-  Result<FoundKey> find_reused(const std::vector<Values>& keys) {
+  Status find_reused(const std::vector<Values>& keys) {
     HELIUM_ASSIGN(const auto tables, describe_tables());
     const auto& [in_base, in_target] = tables;
-    if (in_base.key.size() < use_.key.size()) return std::nullopt;
+    if (in_base.key.size() < use_.key.size()) return {};
     HELIUM_ASSIGN(const RowsByKey before, look_up_rows(in_base, keys));
     HELIUM_ASSIGN(const RowsByKey now, look_up_rows(in_target, keys));
-    if (!before || !now) return keys.front();
+    if (!before || !now) {
+      for (const Values& key : keys) add_found(key);
+      return {};
+    }
     std::vector<TuplePair> changed;
     for (int64_t i = 0; i < std::ssize(keys); ++i) {
       const auto old = before->find(keys[i]), present = now->find(keys[i]);
@@ -208,13 +213,21 @@ class ReusedKeySearch {
     }
     HELIUM_ASSIGN(const OtherRows others, base_.find_other_rows({*in_base.session, in_base.unquoted_key},
                                                                 {target_, in_target.unquoted_key}, changed));
-    return others.ids.empty() ? FoundKey() : keys[others.ids[0]];
+    for (const int64_t id : others.ids) add_found(keys[id]);
+    return {};
+  }
+
+  void add_found(const Values& key) {
+    std::vector<std::string> texts;
+    for (const Value& value : key) texts.push_back(value.value_or("NULL"));
+    if (++found_.count <= kNamedKeysMax) found_.values.push_back(schema::join(texts));
   }
 
   Session& target_;
   BaseRows& base_;
   const schema::Comparison& in_target_;
   const KeyUse& use_;
+  ReusedKey& found_;
   const schema::ObjectId table_;
 };
 
@@ -313,11 +326,9 @@ Result<std::set<ReusedKey>> find_keys_reused_in_target(Session& target, BaseRows
     const schema::ObjectId table = in_target.a[use.key[0]].parent, counterpart = in_target.matching.to_b[table];
     const auto is_its_root = [&](const auto& each) { return each.second == in_target.a.root_of(table); };
     if (counterpart == schema::kNone || std::ranges::none_of(written, is_its_root)) continue;
-    HELIUM_ASSIGN(const FoundKey key, ReusedKeySearch(target, base, in_target, use).run());
-    if (!key) continue;
-    std::vector<std::string> texts;
-    for (const Value& value : *key) texts.push_back(value.value_or("NULL"));
-    found.insert({in_target.b.full_name(counterpart), use.changes->layout().display_name(), schema::join(texts)});
+    ReusedKey keys{in_target.b.full_name(counterpart), use.changes->layout().display_name()};
+    HELIUM_TRY(ReusedKeySearch(target, base, in_target, use, keys).run());
+    if (keys.count > 0) found.insert(std::move(keys));
   }
   return found;
 }

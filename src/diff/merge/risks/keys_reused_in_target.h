@@ -17,10 +17,13 @@ using ColumnPairs = std::vector<std::pair<schema::ObjectId, schema::ObjectId>>;
 // Returns the foreign keys that either side has on the source's columns.
 std::set<ColumnPairs> list_foreign_keys(const schema::SchemaMerge& merge);
 
+inline constexpr size_t kNamedKeysMax = 50;
+
 struct ReusedKey {
-  std::string table;          // the table that has the key
-  std::string changed_table;  // the table whose changes use it
-  std::string value;          // the text of one such key
+  std::string table;                  // the table that has the key
+  std::string changed_table;          // the table whose changes use it
+  std::vector<std::string> values{};  // the texts of the first such keys
+  size_t count = 0;
   auto operator<=>(const ReusedKey&) const = default;
 };
 

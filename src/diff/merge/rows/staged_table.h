@@ -50,6 +50,7 @@ class StagedTable {
   // Takes a row of RowSql::select_updated_rows(). A value whose type has changed may count as different.
   bool differs_from_base(const Row& updated) const;
 
+  bool is_in_partial_diff() const { return !diff_.summary().table_filters.empty(); }
   bool has_replaced_rows() const { return has_replaced_rows_; }  // See RowChange::is_replaced.
 
   const DiffTable& changes() const { return changes_; }
