@@ -49,11 +49,9 @@ void add_key_commands(CommandLine& line) {
           "--branches-of", key.branches_of,
           "Create a restricted key, which can use only the expiring branches that it creates from this branch, and cannot merge. The branch is given by name or ID."))
       ->excludes(read_only);
-  command
-      ->add_flag(
-          "--server-commands", key.runs_server_commands,
-          "Let the key also run the operator's commands, such as 'helium endpoint' and 'helium user'. That is as powerful as a login on the server.")
-      ->excludes("--read-only", "--project", "--branches-of");
+  command->add_flag(
+      "--server-commands", key.runs_server_commands,
+      "Let the key also run the operator's commands, such as 'helium endpoint' and 'helium user'. That is as powerful as a login on the server.");
   CLI::Option* duration = command->add_option("--expires-in", key.duration,
                                               "Duration after which the key expires, for example 30d. Default: the "
                                               "key never expires.");

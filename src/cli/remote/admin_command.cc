@@ -5,6 +5,8 @@
 #include "control/admin/dispatch.h"
 #include "control/core/admin_socket.h"
 #include "control/state/etcd/replica.h"
+#include "control/records/documents.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -39,6 +41,8 @@ std::string selected_project(const ApiClient& api) {
 }
 
 Status call_command(const ApiClient& api, const admin::CommandRequest& request) {
+  if (parse_json(control::json_text(request.arguments)) != request.arguments)
+    return fail(ErrorCode::kInvalid, "an argument is not valid UTF-8, or is not a finite number");
   if (!api.is_remote()) {
     // Opening the cluster also reports an invalid edit of config.json, which the daemon ignores.
     HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
@@ -47,7 +51,7 @@ Status call_command(const ApiClient& api, const admin::CommandRequest& request) 
       HELIUM_TRY(control::wait_for_control_daemon(cluster));
     }
   }
-  constexpr int kPollsAfterInterrupt = 3;
+  constexpr int kPollsAfterInterrupt = 8;
   const admin::InterruptScope interruptible;
   Result<nlohmann::json> response = api.post_admin("/commands", request);
   if (!response) return fail(response.error());
@@ -58,12 +62,11 @@ Status call_command(const ApiClient& api, const admin::CommandRequest& request) 
       std::fflush(stdout);
     }
     if (progress.has_ended)
-      return progress.error ? fail(ErrorCode::kInvalid, *progress.error, progress.hint)
-                            : admin::check_not_interrupted();
+      return progress.error ? fail(ErrorCode::kInvalid, *progress.error, progress.hint) : Status();
     interrupts += !admin::check_not_interrupted();
     if (interrupts > kPollsAfterInterrupt)
       return fail(ErrorCode::kCanceled,
-                  "the command was interrupted, but the server finishes the change that it has begun");
+                  "the command was interrupted, but the server finishes the step or change that it has begun, if any");
     response = api.post_admin("/commands/" + progress.id, {{"interrupt", interrupts > 0}});
   }
   return fail(ErrorCode::kTimeout, "could not follow the command: " + response.error().message,

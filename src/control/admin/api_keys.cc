@@ -59,6 +59,9 @@ Result<std::string> find_key_parent(const state::TenantConfig& tenant, const std
 }  // namespace
 
 Status create_key(state::Cluster& cluster, const KeyOptions& options) {
+  if (options.runs_server_commands &&
+      (options.is_read_only || !options.project.empty() || !options.branches_of.empty()))
+    return fail(ErrorCode::kInvalid, "a key for server commands cannot be restricted");
   control::ApiKey key{.name = options.name,
                       .is_read_only = options.is_read_only,
                       .project = options.project,

@@ -6,6 +6,7 @@
 #include "control/people/audit_log.h"
 #include "control/people/users.h"
 #include "control/records/error_codes.h"
+#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 
@@ -34,6 +35,7 @@ Status change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& 
   return control::run_command_operation(
       cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
         HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
+        HELIUM_TRY(check_not_interrupted());
         HELIUM_TRY(plan(*tenant, operation, now));
         audit_operation(cluster, *tenant, operation);
         return {};

@@ -25,7 +25,7 @@ void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant,
 Status change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan);
 
 // Fails with a message that begins with kUnconfirmedDeletion, unless the user has confirmed the deletion of `object`.
-// `effects` becomes the hint.
+// It must have an id, because a name can pass to another object during the question. `effects` becomes the hint.
 Status check_deletion_is_confirmed(const Confirmation& confirmed, const std::string& object,
                                    const std::string& effects = "");
 

@@ -171,7 +171,7 @@ Result<CommandProgress> start_command(std::shared_ptr<state::Cluster> cluster, C
 Result<CommandProgress> wait_for_command(const std::string& id, bool interrupts) {
   MutexLock lock(started_commands.mutex);
   if (interrupts && started_commands.by_id.contains(id)) started_commands.by_id[id].is_interrupted = true;
-  started_commands.ended.wait_for(lock, 500ms, [&]() REQUIRES(started_commands.mutex) {
+  started_commands.ended.wait_for(lock, 200ms, [&]() REQUIRES(started_commands.mutex) {
     return !started_commands.by_id.contains(id) || started_commands.by_id[id].progress.has_ended;
   });
   const auto found = started_commands.by_id.find(id);

@@ -128,8 +128,9 @@ Status delete_timeline(state::Cluster& cluster, const BranchSelector& selector, 
     HELIUM_TRY(check_may_delete(*cluster.config.find_tenant(id.tenant), *branch));
     HELIUM_TRY(stopped_endpoints(cluster, id.tenant, branch));
     HELIUM_TRY(clients::check_pageserver(cluster.config, id.tenant));
-    HELIUM_TRY(check_deletion_is_confirmed(confirmed, fmt::format("branch '{}' of project '{}'", branch->branch_name,
-                                                                  clients::project_label(cluster.config, id.tenant))));
+    HELIUM_TRY(check_deletion_is_confirmed(
+        confirmed, fmt::format("branch '{}' of project '{}' (timeline {})", branch->branch_name,
+                               clients::project_label(cluster.config, id.tenant), to_string(id.timeline))));
     const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
       HELIUM_TRY(check_still_on(current, selector.name, id.timeline));
       state::TimelineConfig& timeline = *current.find_timeline(id.timeline);
@@ -212,8 +213,9 @@ Status delete_tenant(state::Cluster& cluster, const std::string& tenant_id, cons
       return control::check_not_moving(tenant);
     HELIUM_TRY(stopped_endpoints(cluster, id));
     HELIUM_TRY(clients::check_pageserver(cluster.config, pageserver));
-    HELIUM_TRY(check_deletion_is_confirmed(
-        confirmed, fmt::format("project '{}' with all its branches", clients::project_label(cluster.config, id))));
+    HELIUM_TRY(
+        check_deletion_is_confirmed(confirmed, fmt::format("project '{}' with all its branches (tenant {})",
+                                                           clients::project_label(cluster.config, id), to_string(id))));
     const auto plan = [](state::TenantConfig& current, control::Operation& operation, state::Instant) {
       return control::plan_immediate_deletion(current, operation, TimelineId());
     };

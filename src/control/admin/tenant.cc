@@ -21,6 +21,7 @@
 #include "control/state/names.h"
 #include "control/state/postgres_builds.h"
 #include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {
@@ -105,6 +106,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
   HELIUM_TRY(check_storage(cluster.config, pageserver));
   std::optional<TenantId> default_before;
   const auto plan = [&](control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(check_not_interrupted());
     HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
     HELIUM_TRY(cluster.config.find_pageserver(pageserver));
     state::TenantConfig& tenant = cluster.config.tenants.emplace_back();

@@ -188,8 +188,19 @@ http::Response serve_command(Call& call, const http::Request& request, const jso
   if (request.path.size() == 4)
     return {200, control::json_text(or_throw(admin::wait_for_command(request.path[3], call.body["interrupt"].flag())))};
   const admin::CommandRequest command{call.body["name"].required().text(), body.value("arguments", json::object())};
+  if (!command.arguments.is_object()) reject_request(control::kInvalidRequest, "'arguments' must be an object");
+  if (command.name == "store_settings" && call.key.id != 0)
+    reject_request(control::kPermissionDenied, "settings can be checked and changed only on the server");
   // The command's own audit entries do not name the key.
   call.audit_details["command"] = command.name;
+  for (const auto& [position, argument] : command.arguments.items()) {
+    for (const auto& [field, value] : argument.items()) {  // Lists and nested objects can have secrets.
+      if (!argument.is_array() && value.is_string() && value != "" && field != "secret" &&
+          call.audit_details.size() < 16)
+        call.audit_details.emplace(("argument " + (field.empty() ? position : field)).substr(0, 40),
+                                   value.get<std::string>());
+    }
+  }
   if (call.key.id != 0) audit_change(call, route);
   return {200, control::json_text(or_throw(admin::start_command(or_throw(call.engine.borrow_cluster()), command)))};
 }

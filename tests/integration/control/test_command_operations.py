@@ -125,6 +125,31 @@ def test_an_interrupted_command_shows_its_progress_and_says_that_the_daemon_cont
     api.finish(api("GET", f"{main.project}/operations?limit=1"))
 
 
+@pytest.mark.long
+def test_a_deletion_spares_a_branch_that_got_the_name_during_the_question_and_stops_after_an_interrupt(api, main):
+    cluster, (first, second) = api.cluster, (api("POST", f"{main.project}/branches", {"branch": {"name": name}})["branch"]["id"] for name in "ab")
+    delete = [cluster.bin / "helium", "timeline", "delete", "a", "--project", main.project_id]
+    environment = os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)}
+    user, terminal = os.openpty()
+    with subprocess.Popen(delete, env=environment, stdin=terminal, stderr=terminal) as command:
+        os.close(terminal)
+        while b"[y/N]" not in os.read(user, 1000):
+            pass
+        for branch, name in (first, "old"), (second, "a"):
+            api("PATCH", f"{main.project}/branches/{branch}", {"branch": {"name": name}})
+        os.write(user, b"y\nn\n")
+    os.close(user)
+    assert command.returncode == 1
+
+    freeze(cluster.pid("pageserver"))
+    with subprocess.Popen([*delete, "--yes"], env=environment, stderr=subprocess.PIPE, text=True) as command:
+        command.stderr.readline()
+        command.send_signal(signal.SIGINT)
+        command.stderr.read()
+    os.kill(cluster.pid("pageserver"), signal.SIGCONT)
+    cluster.helium("timeline", "branch", "--branch-name", "child", "--ancestor-branch-name", "a", "--project", main.project_id)
+
+
 def test_the_next_daemon_finishes_the_command_of_one_that_died(api, dev):
     cluster, before = api.cluster, dev.timelines()
     run_until_the_daemon_dies(cluster, "after swap", *reset_command(dev))
