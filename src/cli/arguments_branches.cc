@@ -1,5 +1,4 @@
 // Declares the commands for tenants and branches, and their options.
-#include "cli/commands/object_store.h"
 #include "cli/arguments.h"
 #include "cli/commands/transfer.h"
 #include "cli/prompt.h"

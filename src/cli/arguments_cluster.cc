@@ -1,9 +1,9 @@
 // Declares the commands for the cluster and its daemons, and their options.
 #include "cli/arguments.h"
 #include "cli/commands/systemd.h"
+#include "cli/remote/admin_command.h"
 #include "cli/settings/config_commands.h"
 #include "node/daemons/daemons.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 

@@ -1,11 +1,7 @@
 // Declares the commands for endpoints, and their options.
 #include "cli/arguments.h"
-#include "cli/nodes/node_commands.h"
-#include "control/clients/timelines.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "node/daemons/daemons.h"
 #include "cli/remote/admin_command.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

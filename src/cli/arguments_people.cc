@@ -1,16 +1,11 @@
 // Declares `helium console`, `user`, `org` and `sso`.
 
 #include "cli/arguments.h"
-#include "control/admin/text.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "control/clients/timelines.h"
-#include "control/people/audit_log.h"
-#include "control/people/invitations.h"
-#include "control/people/sessions.h"
 #include "control/people/sso.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

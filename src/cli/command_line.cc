@@ -1,7 +1,5 @@
 #include "cli/command_line.h"
 
-#include <nlohmann/json.hpp>
-
 #include "cli/arguments.h"
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
@@ -12,10 +10,10 @@
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
 #include "common/base/output.h"
+#include "control/admin/dispatch.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/webhooks/events.h"
 #include "control/state/suggest.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::cli {
 namespace {

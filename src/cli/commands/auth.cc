@@ -1,25 +1,18 @@
 // Declares `helium auth`, and implements enable, status and password.
 
 #include <nlohmann/json.hpp>
-#include <thread>
 
 #include "cli/arguments.h"
 #include "cli/auth_probe.h"
 #include "cli/nodes/local_node.h"
-#include "control/admin/text.h"
-#include "common/auth/identity.h"
-#include "common/base/failpoint.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "control/clients/timelines.h"
-#include "control/core/computes/node_calls.h"
-#include "control/nodes/orders.h"
+#include "control/admin/text.h"
 #include "control/records/error_codes.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "node/daemons/leader/etcd_trust.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

@@ -9,21 +9,19 @@
 #include <filesystem>
 
 #include "cli/arguments.h"
-#include "control/admin/text.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "common/base/quantity.h"
 #include "common/io/durable_file.h"
 #include "common/object_store/open_store.h"
+#include "control/admin/text.h"
 #include "control/backup/restore_record.h"
 #include "control/backup/state_object.h"
 #include "control/backup/state_upload.h"
-#include "control/clients/timelines.h"
 #include "control/restore/branch_recovery.h"
 #include "control/restore/cluster_restore.h"
 #include "control/state/etcd/replica.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

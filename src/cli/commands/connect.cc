@@ -11,20 +11,11 @@
 #include "cli/arguments.h"
 #include "cli/commands/backup.h"
 #include "cli/psql_session.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "common/base/text/json.h"
-#include "common/base/text/percent_encoding.h"
-#include "common/io/durable_file.h"
-#include "control/clients/timelines.h"
-#include "control/core/branch_rules.h"
 #include "control/core/computes/endpoint_sockets.h"
-#include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/names.h"
-#include "node/endpoints/agents.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

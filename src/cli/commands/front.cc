@@ -1,28 +1,18 @@
 // Declares `helium status` and `api-key`, and implements `ca`, `control` and `proxy`.
-#include <fcntl.h>
-#include <unistd.h>
 
-#include <cstdlib>
 #include <nlohmann/json.hpp>
 
 #include "cli/arguments.h"
+#include "cli/remote/admin_command.h"
 #include "cli/settings/config_commands.h"
-#include "control/admin/text.h"
 #include "common/auth/certificates.h"
 #include "common/base/output.h"
-#include "common/base/quantity.h"
-#include "common/base/timestamp.h"
 #include "common/io/durable_file.h"
-#include "control/clients/timelines.h"
-#include "control/core/api_keys.h"
-#include "control/core/branch_rules.h"
 #include "control/core/endpoints/routes.h"
-#include "control/people/audit_log.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

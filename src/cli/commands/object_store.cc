@@ -2,7 +2,6 @@
 
 #include "cli/commands/commands.h"
 #include "common/base/output.h"
-#include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
 
 namespace helium::cli {

@@ -4,18 +4,16 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands/commands.h"
-#include "cli/nodes/local_node.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
+#include "control/admin/nodes.h"
+#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
-#include "control/clients/timelines.h"
 #include "control/core/operations/migration.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {

@@ -1,22 +1,19 @@
 // Implements `safekeeper start`, `stop`, `add`, `replace`, `list`, `status`, `dump` and `verify`.
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <cerrno>
-#include <cstring>
 
 #include "cli/commands/commands.h"
-#include "cli/nodes/local_node.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
+#include "control/admin/nodes.h"
+#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
-#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {

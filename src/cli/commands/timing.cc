@@ -3,10 +3,10 @@
 
 #include "cli/commands/commands.h"
 #include "cli/log_reader.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
 #include "control/records/endpoint_records.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 

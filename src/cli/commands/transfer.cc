@@ -10,19 +10,19 @@
 #include <csignal>
 #include <thread>
 
-#include "control/admin/changes.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
+#include "control/admin/changes.h"
 #include "control/clients/imports.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/catalog/catalog.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"
-#include "control/state/etcd/replica.h"
 
 namespace helium::cli {
 namespace {

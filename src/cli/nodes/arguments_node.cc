@@ -10,11 +10,10 @@
 #include "cli/arguments.h"
 #include "cli/nodes/cluster_commands.h"
 #include "cli/nodes/node_commands.h"
+#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "common/base/quantity.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

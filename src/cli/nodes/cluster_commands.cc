@@ -8,20 +8,16 @@
 #include <string>
 
 #include "cli/nodes/local_node.h"
-#include "cli/nodes/node_commands.h"
+#include "cli/prompt.h"
+#include "cli/remote/admin_command.h"
+#include "cli/settings/config_commands.h"
 #include "common/base/ids.h"
 #include "common/base/output.h"
-#include "control/controller/node_overview.h"
-#include "control/backup/state_upload.h"
-#include "control/nodes/releases.h"
 #include "control/state/etcd/external.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
 #include "node/daemons/leader/etcd_member.h"
 #include "node/daemons/leader/etcd_trust.h"
-#include "cli/prompt.h"
-#include "cli/settings/config_commands.h"
-#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {

@@ -1,29 +1,17 @@
 // Implements `helium node renew-key`.
 
 #include <algorithm>
-#include <set>
 #include <thread>
 
 #include "cli/nodes/local_node.h"
 #include "cli/nodes/node_commands.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
-#include "control/controller/node_overview.h"
-#include "control/core/computes/compute_moves.h"
-#include "control/nodes/join_tokens.h"
-#include "control/nodes/node_removal.h"
-#include "control/nodes/node_rules.h"
-#include "control/nodes/orders.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
+#include "control/admin/nodes.h"
 #include "control/state/keys.h"
-#include "control/state/notice.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "node/daemons/node_orders.h"
-#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {

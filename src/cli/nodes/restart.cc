@@ -16,12 +16,12 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/http/client.h"
+#include "control/admin/nodes.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "node/daemons/leadership.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/restart_messages.h"
-#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {

@@ -7,14 +7,14 @@
 
 #include "cli/arguments.h"
 #include "cli/postgres/download.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/pg_version.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/process/process.h"
+#include "control/admin/text.h"
 #include "control/state/postgres_builds.h"
-#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {

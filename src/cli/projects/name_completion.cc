@@ -1,7 +1,7 @@
 // Completes the names of contexts, projects, branches, roles, databases and settings for the shell.
 #include "cli/projects/project_commands.h"
-#include "control/admin/find_setting.h"
 #include "common/base/output.h"
+#include "control/admin/find_setting.h"
 
 namespace helium::cli {
 namespace {

@@ -2,11 +2,11 @@
 
 #include "cli/prompt.h"
 #include "common/base/output.h"
+#include "common/base/text/json.h"
 #include "control/admin/dispatch.h"
 #include "control/core/admin_socket.h"
-#include "control/state/etcd/replica.h"
 #include "control/records/documents.h"
-#include "common/base/text/json.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::cli {
 namespace {

@@ -1,7 +1,7 @@
 #include "cli/remote/api_command.h"
 
-#include "control/admin/text.h"
 #include "common/base/output.h"
+#include "control/admin/text.h"
 
 namespace helium::cli {
 

@@ -5,14 +5,16 @@
 
 #include "cli/commands/systemd.h"
 #include "cli/nodes/local_node.h"
+#include "cli/remote/admin_command.h"
 #include "cli/remote/api_command.h"
-#include "control/admin/find_setting.h"
 #include "common/base/output.h"
 #include "common/http/tls.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
+#include "control/admin/find_setting.h"
+#include "control/admin/nodes.h"
 #include "control/core/endpoints/registration.h"
 #include "control/records/endpoint.h"
 #include "control/records/error_codes.h"
@@ -22,8 +24,6 @@
 #include "node/daemons/front.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "cli/remote/admin_command.h"
-#include "control/admin/nodes.h"
 
 namespace helium::cli {
 namespace {

@@ -1,27 +1,20 @@
 // Implements `helium api-key`.
 
-#include <cstdlib>
-#include <fcntl.h>
 #include <nlohmann/json.hpp>
 #include <unistd.h>
 
-#include "common/auth/certificates.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/timestamp.h"
-#include "common/io/durable_file.h"
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
 #include "control/clients/timelines.h"
+#include "control/core/admin_socket.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
-#include "control/core/endpoints/routes.h"
 #include "control/people/audit_log.h"
-#include "control/state/etcd/replica.h"
 #include "control/state/work_lock.h"
-#include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "control/core/admin_socket.h"
 
 namespace helium::admin {
 namespace {

@@ -1,12 +1,12 @@
 #include "control/admin/changes.h"
 
 #include "common/base/output.h"
+#include "control/admin/dispatch.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/people/audit_log.h"
 #include "control/people/users.h"
 #include "control/records/error_codes.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 

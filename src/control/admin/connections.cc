@@ -1,19 +1,11 @@
 // Implements `helium connection-string`, and starts the endpoint for `helium psql`.
 
-#include <csignal>
-#include <fcntl.h>
-#include <spawn.h>
-#include <sys/wait.h>
-#include <unistd.h>
-
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/base/text/percent_encoding.h"
-#include "common/io/durable_file.h"
 #include "control/admin/commands.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
-#include "control/core/computes/endpoint_sockets.h"
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"

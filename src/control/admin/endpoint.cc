@@ -5,12 +5,13 @@
 #include <algorithm>
 #include <map>
 
-#include "control/admin/changes.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
 #include "common/process/ports.h"
+#include "control/admin/changes.h"
+#include "control/admin/commands.h"
+#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
@@ -27,7 +28,6 @@
 #include "control/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/agents.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

@@ -1,13 +1,13 @@
 // Implements `endpoint status`, which prints an agent's state, cache, storage and backpressure.
 
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
+#include "control/admin/commands.h"
+#include "control/admin/text.h"
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

@@ -4,10 +4,10 @@
 
 #include <map>
 
+#include "control/admin/commands.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/state/names.h"
 #include "control/state/suggest.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

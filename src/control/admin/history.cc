@@ -1,15 +1,15 @@
 // Implements the commands for history and disk space: `tenant config`, `gc` and `compact`; `timeline lsn-at`, `size`
 // and `evict`.
 
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
+#include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
+#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/state/notice.h"
-#include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {

@@ -1,6 +1,8 @@
 // Implements `helium cluster isolate`.
 
 #include "common/base/output.h"
+#include "control/admin/changes.h"
+#include "control/admin/commands.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/node_calls.h"
@@ -13,8 +15,6 @@
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "control/admin/changes.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

@@ -3,22 +3,21 @@
 
 #include <algorithm>
 
-#include "control/admin/changes.h"
 #include "common/base/output.h"
+#include "control/admin/changes.h"
+#include "control/admin/commands.h"
 #include "control/clients/storage_api.h"
+#include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
 #include "control/core/admin_socket.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/core/operations/operation_store.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
-#include "control/clients/store_ownership.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

@@ -1,21 +1,14 @@
 // Implements `helium tenant migrate` and `helium admin pageserver drain`.
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "common/base/output.h"
-#include "common/process/ports.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
+#include "control/admin/dispatch.h"
+#include "control/admin/nodes.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/migration.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/work_lock.h"
-#include "node/daemons/daemons.h"
-#include "control/admin/nodes.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {

@@ -10,8 +10,9 @@
 
 #include "common/base/ids.h"
 #include "common/base/output.h"
-#include "common/http/client.h"
 #include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
+#include "control/admin/nodes.h"
 #include "control/admin/text.h"
 #include "control/backup/state_upload.h"
 #include "control/controller/node_overview.h"
@@ -23,18 +24,8 @@
 #include "control/nodes/releases.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
-#include "control/state/etcd/external.h"
 #include "control/state/etcd/replica.h"
-#include "control/state/etcd/state_log.h"
-#include "control/state/keys.h"
 #include "control/state/notice.h"
-#include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/etcd_trust.h"
-#include "node/daemons/node_orders.h"
-#include "control/admin/nodes.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {

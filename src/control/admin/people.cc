@@ -1,8 +1,6 @@
 // Implements `helium console`, `user`, `org` and `sso`. They need no user, so the operator can regain access when
 // nobody can sign in.
 
-#include <iostream>
-
 #include "common/base/output.h"
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
@@ -11,8 +9,6 @@
 #include "control/people/invitations.h"
 #include "control/people/sessions.h"
 #include "control/people/sso.h"
-#include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
 
 namespace helium::admin {
 namespace {

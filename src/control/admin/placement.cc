@@ -3,9 +3,9 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/http/client.h"
-#include "control/controller/records.h"
 #include "control/admin/commands.h"
 #include "control/admin/nodes.h"
+#include "control/controller/records.h"
 
 namespace helium::admin {
 namespace {

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "common/base/output.h"
+#include "control/admin/commands.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -12,7 +13,6 @@
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
-#include "control/admin/commands.h"
 
 namespace helium::admin {
 namespace {

@@ -1,25 +1,13 @@
 // Implements `helium cluster confirm`, and `helium timeline recover` and `adopt`.
 
 #include <chrono>
-#include <cstring>
 #include <filesystem>
-#include <unistd.h>
 
 #include "common/base/output.h"
-#include "common/base/quantity.h"
-#include "common/io/durable_file.h"
-#include "common/object_store/open_store.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/backup/restore_record.h"
-#include "control/backup/state_object.h"
-#include "control/backup/state_upload.h"
 #include "control/clients/timelines.h"
 #include "control/restore/branch_recovery.h"
-#include "control/restore/cluster_restore.h"
-#include "control/state/etcd/replica.h"
-#include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
 
 namespace helium::admin {
 

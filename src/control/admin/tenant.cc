@@ -7,21 +7,19 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "control/admin/changes.h"
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/io/pg_distribution.h"
+#include "control/admin/changes.h"
+#include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
+#include "control/admin/text.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/core/operations/operation_store.h"
-#include "control/state/names.h"
 #include "control/state/postgres_builds.h"
-#include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {

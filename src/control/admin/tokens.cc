@@ -1,8 +1,6 @@
 // Implements `helium auth rotate`, `token` and `revoke`, and the commands for join tokens.
 
 #include <fmt/format.h>
-#include <iostream>
-#include <nlohmann/json.hpp>
 #include <string>
 #include <thread>
 #include <vector>
@@ -12,19 +10,15 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
+#include "control/admin/nodes.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/node_calls.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
-#include "control/records/error_codes.h"
-#include "control/state/keys.h"
 #include "control/state/names.h"
 #include "control/state/work_lock.h"
-#include "node/daemons/daemons.h"
 #include "node/daemons/leader/etcd_trust.h"
-#include "control/admin/nodes.h"
 
 namespace helium::admin {
 

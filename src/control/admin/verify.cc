@@ -7,10 +7,12 @@
 #include <future>
 #include <thread>
 
-#include "control/admin/text.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
+#include "control/admin/commands.h"
+#include "control/admin/dispatch.h"
+#include "control/admin/text.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
@@ -18,9 +20,6 @@
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
-#include "control/state/names.h"
-#include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::admin {
 namespace {
