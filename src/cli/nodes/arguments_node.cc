@@ -103,7 +103,12 @@ void add_node_commands(CommandLine& line) {
 
   static bool as_json = false;
   add_action(line, group, "list", "List the nodes, their health and their data.",
-             HELIUM_ADMIN_ACTION(list_nodes, as_json))
+             AdminAction{[](const ApiClient& api) -> Status {
+               if (api.is_remote()) return HELIUM_CALL(api, list_nodes, as_json);
+               // Like `helium status`, it must work while there is no leader.
+               HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+               return admin::list_nodes(cluster, as_json);
+             }})
       ->add_flag("--json", as_json, "Print the output as JSON.");
 
   static std::string name;

@@ -1,5 +1,7 @@
 #include "cli/remote/admin_command.h"
 
+#include <thread>
+
 #include "cli/prompt.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
@@ -7,6 +9,7 @@
 #include "control/core/admin_socket.h"
 #include "control/records/documents.h"
 #include "control/state/etcd/replica.h"
+#include "node/daemons/leader/forwarding.h"
 
 namespace helium::cli {
 namespace {
@@ -22,6 +25,18 @@ Status run_admin_action(const CLI::App* command, AdminAction action) {
     if (confirmation().of_anything) return done;
     HELIUM_TRY(confirm_permanent_deletion(object, done.error().hint));
     confirmation().object = object;
+  }
+}
+
+// Waits for an election. After those two errors, the command has not begun.
+Result<nlohmann::json> start_on_leader(const ApiClient& api, const admin::CommandRequest& request) {
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
+  for (;; std::this_thread::sleep_for(Timeout(100))) {
+    HELIUM_TRY(admin::check_not_interrupted());
+    Result<nlohmann::json> response = api.post_admin("/commands", request);
+    if (response || std::chrono::steady_clock::now() > deadline) return response;
+    const std::string& message = response.error().message;
+    if (!message.starts_with(node::kNoLeaderMessage) && message != control::kNoDaemonMessage) return response;
   }
 }
 
@@ -53,7 +68,7 @@ Status call_command(const ApiClient& api, const admin::CommandRequest& request) 
   }
   constexpr int kPollsAfterInterrupt = 8;
   const admin::InterruptScope interruptible;
-  Result<nlohmann::json> response = api.post_admin("/commands", request);
+  Result<nlohmann::json> response = start_on_leader(api, request);
   if (!response) return fail(response.error());
   for (int interrupts = 0; response;) {
     const auto progress = response->get<admin::CommandProgress>();

@@ -24,7 +24,7 @@ constexpr Timeout kAdminRequestTimeout = std::chrono::hours(24);
 Result<Fd> connect_to_admin_socket(const state::Cluster& cluster) {
   const Result<Fd> dir = open_file(cluster.dir() / "run", O_PATH);
   Result<Fd> socket = dir ? connect_in(*dir, kAdminSocket) : fail(dir.error());
-  if (!socket) return fail(ErrorCode::kUnavailable, "helium_control is not running", "Start it with 'helium start'.");
+  if (!socket) return fail(ErrorCode::kUnavailable, kNoDaemonMessage, "Start it with 'helium start'.");
   return socket;
 }
 

@@ -8,6 +8,8 @@
 
 namespace helium::control {
 
+inline constexpr const char* kNoDaemonMessage = "helium_control is not running";
+
 // Creates the socket, replacing that of an earlier process.
 Result<Fd> listen_for_commands(const state::Cluster& cluster);
 

@@ -393,6 +393,7 @@ def test_an_undo_of_a_table_changes_no_child_that_was_not_named_and_names_the_us
     f = fork(ACCOUNTS + """CREATE TABLE child () INHERITS (account); INSERT INTO child VALUES (5, 'kid');
                            CREATE TABLE sale (id serial); CREATE TABLE refund (id int DEFAULT nextval('sale_id_seq'))""")
     f.target.sql("ALTER TABLE account DROP role; DROP TABLE sale CASCADE")
+    f.base = Database(f.target.server, f.target)
     undo = {"undo": True, "base_lsn": "0/20000000"}
     f.diff(tables=["account"], for_undo=True)
     problem = f.blocked("unsupported", **undo)

@@ -129,7 +129,7 @@ http::Response serve_on_leader(const std::string& name, const http::Server::Hand
   const auto deadline = std::chrono::steady_clock::now() + kLeaderWaitTimeout;
   for (; !is_leader(); std::this_thread::sleep_for(50ms)) {
     if (has_lost_majority() || std::chrono::steady_clock::now() > deadline)
-      return unavailable_response("the control plane has no leader. It needs most of the control nodes.");
+      return unavailable_response(kNoLeaderMessage);
     const std::optional<KnownLeader> leader = known_leader();
     if (!leader || has_won_election()) continue;
     const Result<http::Response> response = send_to_leader(*leader, encode_forwarded(name, request));
