@@ -89,6 +89,7 @@ bool switch_user(const UserIds& user) {
   if (options.new_session) ::setsid();
   if (options.default_sigpipe) ::signal(SIGPIPE, SIG_DFL);
   if (options.unblock_signals) {
+    for (const int number : {SIGINT, SIGQUIT}) ::signal(number, SIG_DFL);
     sigset_t none;
     sigemptyset(&none);
     ::sigprocmask(SIG_SETMASK, &none, nullptr);

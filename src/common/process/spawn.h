@@ -48,7 +48,7 @@ struct SpawnOptions {
   bool new_session = false;  // Calls setsid(), which detaches the child from the terminal and the process group.
   // The child gets SIGKILL when the calling *thread* exits. See PR_SET_PDEATHSIG in prctl(2).
   bool die_with_parent = false;
-  bool unblock_signals = false;
+  bool unblock_signals = false;  // It also stops ignoring SIGINT and SIGQUIT, which a background job of a shell does.
   bool default_sigpipe = false;  // Undoes the caller's SIG_IGN for SIGPIPE.
   std::optional<UserIds> user;   // Only root may set this.
 

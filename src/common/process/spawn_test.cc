@@ -99,6 +99,16 @@ TEST(Spawn, ChangesTheUserAndTheGroups) {
   EXPECT_THAT(user_ids_with_groups({"no such user", 123, 456}).supplementary_groups, testing::ElementsAre(456));
 }
 
+TEST(Spawn, ADaemonDoesNotLoseASignalThatItsParentIgnores) {
+  const auto previous = ::signal(SIGINT, SIG_IGN);
+  const pid_t pid = spawn({.argv = {"/bin/sleep", "60"}, .unblock_signals = true}).value();
+  ::signal(SIGINT, previous);
+  ::kill(pid, SIGINT);
+  int status = 0;
+  ASSERT_EQ(::waitpid(pid, &status, 0), pid);
+  EXPECT_TRUE(WIFSIGNALED(status));
+}
+
 TEST(Spawn, AFailureIsReturnedAsAnError) {
   const Result<pid_t> missing = spawn({.argv = {"/no/such/program"}});
   ASSERT_FALSE(missing);
