@@ -23,6 +23,7 @@
 #include "control/core/operations/named_lock.h"
 #include "control/records/endpoint_records.h"
 #include "node/daemons/daemons.h"
+#include "control/core/endpoints/forced_stop.h"
 
 namespace helium::jobs {
 namespace {
@@ -65,6 +66,7 @@ Status stop_and_destroy(state::Cluster& cluster, const control::Endpoint& endpoi
 void remove_compute(control::Engine& engine, const control::Endpoint& endpoint) {
   if (const auto cluster = engine.borrow_cluster()) (void)stop_and_destroy(**cluster, endpoint);
   owned_computes.remove(endpoint.name);
+  control::take_forced_stop(endpoint.name);
 }
 
 Status register_and_wake(state::Cluster& cluster, const control::Endpoint& endpoint) {
@@ -193,6 +195,7 @@ StateCompute::StateCompute(StateCompute&& other) noexcept
 
 StateCompute::~StateCompute() {
   if (job_ == nullptr) return;
+  if (control::take_forced_stop(endpoint_.name)) job_->note_lost_branch();
   job_->after_end([&engine = job_->engine(), endpoint = endpoint_] { remove_compute(engine, endpoint); });
 }
 

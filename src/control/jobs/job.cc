@@ -185,6 +185,9 @@ Result<std::string> Job::run_child(JobRecord record, const Work& work) {
 
 Status Job::run(const Work& work) {
   Result<json> outcome = run_catching(*this, work);
+  if (!outcome && has_lost_branch_)
+    outcome = fail(control::kObjectConflict, "a branch was restored, disabled or deleted while the job read it",
+                   "Start the job again.");
   if (!outcome && is_canceled()) outcome = fail(check_not_canceled().error());
   JobRecord record = *find_job(tenant_, id_);
   record.ended_at = state::unix_millis();

@@ -62,6 +62,8 @@ class Job {
   void set_progress(const Progress& progress);
   // Makes a partial result visible while the job is running. It stays if the job fails.
   void publish(const json& result);
+  // If the job fails after this, its error says that an operation has stopped its compute.
+  void note_lost_branch() { has_lost_branch_ = true; }
   void cancel() { is_canceled_ = true; }
   bool is_canceled() const { return is_canceled_ || (parent_ != nullptr && parent_->is_canceled()); }
   Status check_not_canceled() const;  // Errors: kCanceled.
@@ -81,7 +83,7 @@ class Job {
   const int64_t key_id_;
   const std::filesystem::path dir_;
   Job* const parent_;
-  std::atomic<bool> is_canceled_ = false;
+  std::atomic<bool> is_canceled_ = false, has_lost_branch_ = false;
   Mutex mutex_;
   std::vector<std::function<void()>> after_end_ GUARDED_BY(mutex_);
 };

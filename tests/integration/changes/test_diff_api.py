@@ -280,6 +280,16 @@ def test_ctrl_c_cancels_a_diff_whose_program_has_no_privileges(api, slow):
     wait_until(lambda: not job_computes(cluster) and not diff_programs(cluster), what="the end of the job")
 
 
+def test_a_job_says_that_an_operation_has_stopped_its_compute(api, slow):
+    branch = slow.child()
+    request = {"from": {"branch_id": slow.get()["parent_id"]}, "to": {"branch_id": branch.id}}
+    path = f"{slow.project}/diffs/" + api("POST", slow.project + "/diffs", request)["diff"]["id"]
+    wait_until(lambda: diff_programs(api.cluster), 60, "the program")
+    api.finish(api("DELETE", branch.path))
+    assert "while the job read it" in wait_until(lambda: api("GET", path)["diff"].get("error"), 60, "the job's error")
+    wait_until(lambda: not job_computes(api.cluster), what="the end of the job")
+
+
 @pytest.mark.long
 def test_a_crash_of_the_control_plane_fails_running_jobs_and_keeps_results(api, shop, slow):
     cluster, finished = api.cluster, run_diff(shop.dev, tables=["log"])

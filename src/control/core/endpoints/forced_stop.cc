@@ -15,9 +15,13 @@
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/old_primaries.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::control {
 namespace {
+
+Mutex stopped_job_computes_mutex;
+std::set<std::string> stopped_job_computes GUARDED_BY(stopped_job_computes_mutex);
 
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
 // compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
@@ -28,6 +32,8 @@ Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
     endpoint.node = find_endpoint(cluster, endpoint.name).value_or(endpoint).node;  // Such a launch may have moved it.
     HELIUM_TRY(cancel_pending_start(cluster, endpoint.name));
+    if (const MutexLock names_lock(stopped_job_computes_mutex); is_job_endpoint(endpoint))
+      stopped_job_computes.insert(endpoint.name);
   }
   std::set<std::vector<uint64_t>> checked;  // Each check of the same members would wait again for one that hangs.
   const bool can_commit = std::ranges::all_of(running_among(cluster, endpoints), [&](const Endpoint& each) {
@@ -63,6 +69,11 @@ Status force_stop_computes(const state::Cluster& cluster, std::vector<Endpoint> 
   for (const Endpoint& endpoint : endpoints)
     HELIUM_TRY(stopped ? forbid_wakes_by_node(cluster, endpoint) : end_assignment(cluster, endpoint));
   return running_among(cluster, endpoints).empty() ? Status() : stopped;
+}
+
+bool take_forced_stop(const std::string& job_endpoint) {
+  const MutexLock lock(stopped_job_computes_mutex);
+  return stopped_job_computes.erase(job_endpoint) > 0;
 }
 
 }  // namespace helium::control

@@ -17,6 +17,9 @@ enum class NodeMayWake { kNo, kYes };
 Status force_stop_computes(const state::Cluster& cluster, std::vector<Endpoint> endpoints,
                            NodeMayWake node_may_wake = NodeMayWake::kNo);
 
+// Returns true, once, if these functions have begun to stop this compute of a job. Thread safe.
+bool take_forced_stop(const std::string& job_endpoint);
+
 inline constexpr Timeout kSuspendTimeout = std::chrono::seconds(30);
 
 }  // namespace helium::control
