@@ -70,8 +70,7 @@ void add_cluster_commands(CommandLine& line) {
                   "Start the cluster: the storage daemons (broker, pageservers and safekeepers), the API, the proxy, "
                   "and the endpoints that were running before.");
   command->add_flag("--no-endpoints", without_endpoints,
-                    "Start only the storage daemons, without the API, the proxy and the "
-                    "endpoints.");
+                    "Start only storage and the control plane, which then does no work of its own, such as purges.");
   command->callback([&line] {
     line.action = []() -> Status {
       HELIUM_TRY(start_cluster_and_unit(!without_endpoints));
@@ -136,7 +135,7 @@ void add_safekeeper_commands(CommandLine& line) {
                         "replace'.");
   command->add_option("--pg-port", add.pg_port, "WAL service port of the new safekeeper. Default: a free port.");
   command->add_option("--http-port", add.http_port, "HTTP port of the new safekeeper. Default: a free port.");
-  command->callback([&line] { line.action = [] { return add_safekeeper_command(add); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(add_safekeeper, add.pg_port, add.http_port));
   static control::SafekeeperReplaceOptions replace;
   command = add_command(*group, "replace", "Replace a safekeeper with another one while commits continue.");
   command->add_option("old", replace.old_id, "ID of the safekeeper to replace. It does not need to be running.")
@@ -147,7 +146,7 @@ void add_safekeeper_commands(CommandLine& line) {
                    "and started.")
       ->required();
   command->add_flag("--abort", replace.abort, "Undo an unfinished replacement.");
-  command->callback([&line] { line.action = [] { return replace_safekeeper_command(replace); }; });
+  set_action(line, command, HELIUM_ADMIN_ACTION(replace_safekeeper, replace.old_id, replace.new_id, replace.abort));
 }
 
 void add_pageserver_commands(CommandLine& line) {
@@ -180,8 +179,9 @@ void add_pageserver_commands(CommandLine& line) {
     return list_pageservers(as_json);
   })->add_flag("--json", as_json, "Print the output as JSON.");
 
-  static state::PageserverConfig added{.port = 0, .http_port = 0};
-  CLI::App* command = add("add", "Create and start an additional pageserver.", [] { return add_pageserver(added); });
+  static admin::PageserverOptions added;
+  CLI::App* command =
+      add("add", "Create and start an additional pageserver.", HELIUM_ADMIN_ACTION(add_pageserver, added));
   command->add_option("--port", added.port, "Page service port of the new pageserver. Default: a free port.");
   command->add_option("--http-port", added.http_port, "HTTP port of the new pageserver. Default: a free port.");
   for (const auto& [name, budget] : {std::pair{"disk-budget", &added.disk_budget},
@@ -191,7 +191,7 @@ void add_pageserver_commands(CommandLine& line) {
                         "As for 'helium init'. Default: the value of the most recently added pageserver.");
   }
   command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.",
-                [] { return remove_pageserver(*id); });
+                HELIUM_ADMIN_ACTION(remove_pageserver, *id));
   command->add_option("id", id, "ID of the pageserver.")->required();
 
   static std::optional<uint64_t> to;

@@ -37,6 +37,8 @@
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
 #include "node/endpoints/saved_assignments.h"
+#include "cli/remote/admin_command.h"
+#include "cli/remote/local_server.h"
 
 namespace helium::cli {
 namespace {
@@ -282,34 +284,11 @@ Status start_cluster(bool with_endpoints) {
     HELIUM_TRY(cluster.config.has_network() ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }
-  // The control plane starts early. The following steps may wait for a node that it has to replace.
   if (with_endpoints) keep_first_error(first_error, start_front(cluster));
-  keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
-  const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
-  for (const state::SafekeeperConfig& safekeeper : safekeepers) {
-    if (safekeeper.role == state::SafekeeperRole::kRetired || safekeeper.node != cluster.config.own_node) continue;
-    keep_first_error(first_error, clients::create_missed_timelines(cluster, safekeeper.id));
-  }
-  keep_first_error(first_error, control::finish_migrations(cluster));
-  keep_first_error(first_error, control::finish_interrupted_commands(cluster));
-  for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
-    if (problem.state != "detached")
-      print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
-  }
+  if (!with_endpoints) HELIUM_TRY(start_control_for_command(cluster));
+  if (!first_error && !node::find_daemon(node::front_daemons(cluster).front())) return first_error;
   clean_up_abandoned_imports(cluster);
-  for (const std::string& message : clients::find_unmatched_timelines(cluster.config))
-    print_progress("warning: {}", message);
-  if (!with_endpoints) return first_error;
-  std::vector<std::string> autostart_names;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (!control::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
-    // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
-    // is not allowed to start, for example because it is disabled.
-    if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))
-      continue;
-    if (endpoint.autostart && !control::find_compute(cluster, endpoint)) autostart_names.push_back(endpoint.name);
-  }
-  keep_first_error(first_error, control::start_endpoints(cluster, autostart_names));
+  keep_first_error(first_error, HELIUM_CALL(ApiClient(), finish_start, with_endpoints));
   return first_error;
 }
 
@@ -351,6 +330,11 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(node::stop_daemons(daemons, mode));
   warn_of_incomplete_uploads(cluster);
   return mode == node::StopMode::kFast ? control::check_stopped_cleanly(cluster, running) : Status();
+}
+
+Status report_storage_start(const state::Cluster& cluster, std::optional<uint64_t> safekeeper) {
+  if (state::etcd::is_follower(cluster.dir()) || !control_daemon_responds(cluster)) return {};
+  return HELIUM_CALL(ApiClient(), update_started_storage, safekeeper);
 }
 
 Status start_broker() {

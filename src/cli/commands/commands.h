@@ -29,8 +29,8 @@ struct InitOptions {
   bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
 };
 Status init_cluster(InitOptions options);
-// Starts the storage daemons. If `with_endpoints` is set, also starts the control plane, the proxy, and the endpoints
-// that were running when the cluster stopped.
+// Starts the storage daemons and the control plane. If `with_endpoints` is set, also starts helium_node, the proxy, and
+// the endpoints that were running when the cluster stopped.
 Status start_cluster(bool with_endpoints);
 // Tells the user what to do after `helium start`.
 Status print_next_steps();
@@ -50,15 +50,13 @@ Status start_pageserver(std::optional<uint64_t> id);
 Status stop_pageserver(std::optional<uint64_t> id, node::StopMode mode);
 Status pageserver_status(std::optional<uint64_t> id);
 Status list_pageservers(bool as_json);
-// Adds and starts a pageserver. A port of 0 selects a free port. If the disk, memory or job budget (a size limit) in
-// `requested` is empty, it is copied from the most recently added pageserver.
-Status add_pageserver(state::PageserverConfig requested);
-Status remove_pageserver(uint64_t id);
+
+// Calls admin::update_started_storage() if the leader runs on this machine. Otherwise `helium start` or the controller
+// does that work.
+Status report_storage_start(const state::Cluster& cluster, std::optional<uint64_t> safekeeper);
 
 Status start_safekeeper(uint64_t id);
 Status stop_safekeeper(uint64_t id, node::StopMode mode);
-Status add_safekeeper_command(const control::SafekeeperAddOptions& options);
-Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options);
 Status list_safekeepers(bool as_json);
 struct SafekeeperOptions {
   uint64_t id = 1;

@@ -143,6 +143,10 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     // may have left stale ones.
     if (!state::etcd::is_follower(cluster.dir())) HELIUM_TRY(control::publish_routes_at_start(cluster));
   }
+  // A control plane that another command has started has that command's environment, and is not part of the service.
+  if (const node::Daemon control = node::front_daemons(cluster).front();
+      only != "proxy" && !node::is_node_started(cluster) && node::find_daemon(control))
+    HELIUM_TRY(node::stop_daemons({control}, node::StopMode::kFast));
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.
     const auto before = std::pair(cluster.config.control, cluster.config.proxy);

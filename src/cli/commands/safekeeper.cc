@@ -158,28 +158,13 @@ Status start_safekeeper(uint64_t id) {
                   "Run 'helium admin safekeeper list' to see the current ones. Its directory can be removed.");
     HELIUM_TRY(node::start_daemons({daemon}));
   }
-  if (!cluster.config.runs_role(state::NodeRole::kControl)) return {};
-  return clients::create_missed_timelines(cluster, id);
+  return report_storage_start(cluster, id);
 }
 
 Status stop_safekeeper(uint64_t id, node::StopMode mode) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
   return node::stop_daemons({daemon}, mode);
-}
-
-Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
-  HELIUM_ASSIGN(const uint64_t id, control::add_safekeeper(cluster, options));
-  print_line("safekeeper {} was added as a spare. To use it, run 'helium admin safekeeper replace OLD {}'.", id, id);
-  return {};
-}
-
-Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(admin::check_manages_daemons_by_hand(cluster.config));
-  return control::replace_safekeeper(cluster, options);
 }
 
 Status list_safekeepers(bool as_json) {

@@ -14,7 +14,7 @@
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
-#include "control/admin/changes.h"
+#include "control/records/documents.h"
 #include "control/clients/imports.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -23,6 +23,7 @@
 #include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
@@ -44,8 +45,7 @@ Status check_is_leader(const state::Cluster& cluster, const char* command) {
 }
 
 Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& options) {
-  HELIUM_ASSIGN(const TenantId id, admin::prepare_tenant(cluster, options.tenant_id));
-  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
   // Check that the tenant is attached.
   HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(tenant->id) + "/config"));
@@ -84,46 +84,15 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
               text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
 }
 
-// Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
-// when its first endpoint starts.
-Result<state::TimelineConfig> register_import(state::Cluster& cluster, const TenantTimelineId& id,
-                                              const std::string& name, const control::Catalog& catalog) {
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const json timeline_info, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
-  state::TimelineConfig timeline;
-  timeline.id = id.timeline;
-  timeline.branch.id = state::readable_id("br", to_string(id.timeline));
-  HELIUM_ASSIGN(timeline.start_lsn, clients::lsn_field(timeline_info, "initdb_lsn"));
-  timeline.pg_version = static_cast<int>(clients::number_field(timeline_info, "pg_version"));
-  timeline.system_id = timeline_info.value("system_identifier", "");
-  const auto plan = [&](state::TenantConfig& tenant, control::Operation& operation, state::Instant) -> Status {
-    // Use a fallback name if the requested one was taken during the import.
-    timeline.branch_name = tenant.find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
-    control::stage_catalog(cluster, id.tenant, tenant.timelines.emplace_back(timeline), catalog);
-    operation.action = "import_data";
-    operation.branch_id = timeline.branch.id;
-    return {};
-  };
-  HELIUM_TRY(admin::change_tenant(cluster, id.tenant, plan));
-  return timeline;
-}
-
 Status run_import(state::Cluster& cluster, const ImportDir& dir, const ImportOptions& options) {
   HELIUM_ASSIGN(const std::string staged, stage_import(cluster, dir, options));
-  const size_t line_end = staged.find('\n');
-  HELIUM_ASSIGN(const control::Catalog catalog,
-                control::merge_catalog({}, staged.substr(0, line_end), state::unix_millis()));
-  const std::string notes = "Check the following before you use the branch:\n" + staged.substr(line_end + 1);
   HELIUM_TRY(clients::store_import(
       cluster.config, dir, [] { return import_interrupted.load(); },
       [](const std::string& text) { print_progress("{} ...", text); }));
-  HELIUM_ASSIGN(const state::TimelineConfig timeline, register_import(cluster, dir.id, options.branch_name, catalog));
-  print_line("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id),
-             timeline.pg_version, to_string(timeline.start_lsn), to_string(dir.id.tenant), timeline.branch_name);
-  print_line("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
-             "{0}{2}'.",
-             timeline.branch_name, notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
-  return {};
+  // The report quotes the source's names, which may have any encoding.
+  const std::string report = parse_json(control::json_text(staged));
+  return HELIUM_CALL(ApiClient(), register_import, {options.tenant_id, options.branch_name}, dir.id.tenant,
+                     dir.id.timeline, report);
 }
 
 void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
@@ -150,6 +119,7 @@ void clean_up_abandoned_imports(state::Cluster& cluster) {
 Status import_timeline(const ImportOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(check_is_leader(cluster, "timeline import"));
+  HELIUM_TRY(call_control_daemon("GET", "/status", "", IfStopped::kStart));  // The last step needs it.
   clean_up_abandoned_imports(cluster);
   HELIUM_ASSIGN(const ImportDir dir, begin_import(cluster, options));
   for (const int number : {SIGINT, SIGTERM}) {

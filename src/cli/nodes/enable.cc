@@ -19,6 +19,7 @@
 #include "control/records/error_codes.h"
 #include "control/state/release.h"
 #include "node/daemons/daemons.h"
+#include "cli/remote/admin_command.h"
 
 namespace helium::cli {
 namespace {
@@ -103,7 +104,7 @@ Status enable_nodes(const NodeOptions& options) {
   for (const control::Endpoint& each : were_running) {
     if (!control::find_compute(cluster, each)) names.push_back(each.name);
   }
-  HELIUM_TRY(control::start_endpoints(cluster, names));
+  HELIUM_TRY(HELIUM_CALL(ApiClient(), start_endpoints, names));
   print_line("This machine is now node '{}'. To add another, run 'helium node token'.",
              cluster.config.find_node(cluster.config.own_node)->name);
   return {};

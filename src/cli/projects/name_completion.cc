@@ -30,6 +30,7 @@ Result<nlohmann::json> fetch_named_objects(const std::string& kind, const std::v
                                            Listing listing) {
   HELIUM_ASSIGN(const std::string context, selected_context(typed_value(words, "--context")));
   HELIUM_ASSIGN(const ApiClient api, ApiClient::for_context(context));
+  api.if_stopped = IfStopped::kFail;
   if (kind == "project") return fetch_projects(api, listing);
   HELIUM_ASSIGN(const ProjectClient project, open_project(api, typed_value(words, "--project")));
   if (kind == "snapshot") return project.snapshots();

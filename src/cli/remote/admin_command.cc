@@ -1,18 +1,29 @@
 #include "cli/remote/admin_command.h"
 
+#include <csignal>
 #include <thread>
 
 #include "cli/prompt.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "control/admin/dispatch.h"
-#include "control/core/admin_socket.h"
 #include "control/records/documents.h"
 #include "control/state/etcd/replica.h"
 #include "node/daemons/leader/forwarding.h"
 
 namespace helium::cli {
 namespace {
+
+std::atomic<bool> has_got_sigint = false;
+
+// While it exists, the first SIGINT only sets has_got_sigint.
+struct InterruptScope {
+  void (*const previous)(int) = std::signal(SIGINT, [](int) {
+    has_got_sigint = true;
+    std::signal(SIGINT, SIG_DFL);
+  });
+  ~InterruptScope() { std::signal(SIGINT, previous); }
+};
 
 Status run_admin_action(const CLI::App* command, AdminAction action) {
   HELIUM_ASSIGN(const ApiClient api, connect_to_selected_context());
@@ -28,15 +39,16 @@ Status run_admin_action(const CLI::App* command, AdminAction action) {
   }
 }
 
-// Waits for an election. After those two errors, the command has not begun.
+// Waits for an election. After that error, the command has not begun.
 Result<nlohmann::json> start_on_leader(const ApiClient& api, const admin::CommandRequest& request) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
   for (;; std::this_thread::sleep_for(Timeout(100))) {
-    HELIUM_TRY(admin::check_not_interrupted());
+    if (has_got_sigint) return fail(ErrorCode::kCanceled, "the command was interrupted");
+    api.if_stopped = IfStopped::kStart;  // A leader that hands over exits.
     Result<nlohmann::json> response = api.post_admin("/commands", request);
     if (response || std::chrono::steady_clock::now() > deadline) return response;
     const std::string& message = response.error().message;
-    if (!message.starts_with(node::kNoLeaderMessage) && message != control::kNoDaemonMessage) return response;
+    if (!message.starts_with(node::kNoLeaderMessage)) return response;
   }
 }
 
@@ -58,16 +70,8 @@ std::string selected_project(const ApiClient& api) {
 Status call_command(const ApiClient& api, const admin::CommandRequest& request) {
   if (parse_json(control::json_text(request.arguments)) != request.arguments)
     return fail(ErrorCode::kInvalid, "an argument is not valid UTF-8, or is not a finite number");
-  if (!api.is_remote()) {
-    // Opening the cluster also reports an invalid edit of config.json, which the daemon ignores.
-    HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-    if (!control::control_daemon_responds(cluster)) {
-      if (!state::etcd::is_follower(cluster.dir())) return admin::run_command(cluster, request);
-      HELIUM_TRY(control::wait_for_control_daemon(cluster));
-    }
-  }
   constexpr int kPollsAfterInterrupt = 8;
-  const admin::InterruptScope interruptible;
+  const InterruptScope interruptible;
   Result<nlohmann::json> response = start_on_leader(api, request);
   if (!response) return fail(response.error());
   for (int interrupts = 0; response;) {
@@ -78,7 +82,7 @@ Status call_command(const ApiClient& api, const admin::CommandRequest& request) 
     }
     if (progress.has_ended)
       return progress.error ? fail(ErrorCode::kInvalid, *progress.error, progress.hint) : Status();
-    interrupts += !admin::check_not_interrupted();
+    interrupts += has_got_sigint;
     if (interrupts > kPollsAfterInterrupt)
       return fail(ErrorCode::kCanceled,
                   "the command was interrupted, but the server finishes the step or change that it has begun, if any");

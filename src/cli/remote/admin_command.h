@@ -43,7 +43,6 @@ struct Arguments<Status(state::Cluster&, Parameters...)> {
   }
 };
 
-// If this machine is no follower, and helium_control does not respond, the command runs in this process.
 // Errors: the command's, and kTimeout if the server was lost while it ran.
 Status call_command(const ApiClient& api, const admin::CommandRequest& request);
 

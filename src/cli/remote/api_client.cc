@@ -5,7 +5,6 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/base/threads/backoff.h"
-#include "control/api/operator_client.h"
 #include "control/records/documents.h"
 #include "control/state/cluster.h"
 
@@ -64,7 +63,7 @@ Result<ApiClient> ApiClient::for_server(const Context& context) {
 
 Result<http::Response> ApiClient::send(const std::string& method, const std::string& path,
                                        const std::string& body) const {
-  if (!remote_) return api::request_as_operator(method, path, body);
+  if (!remote_) return call_control_daemon(method, path, body, std::exchange(if_stopped, IfStopped::kFail));
   Result<http::Response> response = http::request_remote(*remote_, method, path, body, kApiResponseTimeout);
   if (response) return response;
   const Error& error = response.error();

@@ -8,6 +8,7 @@
 
 #include "cli/remote/contexts.h"
 #include "common/http/remote_client.h"
+#include "cli/remote/local_server.h"
 
 namespace helium::cli {
 
@@ -30,8 +31,12 @@ class ApiClient {
   std::string default_project() const;
   bool is_remote() const { return remote_.has_value(); }
 
-  // Like request(), with a path relative to /admin/v1. The cluster on this machine needs a running helium_control.
+  // Like request(), with a path relative to /admin/v1.
   Result<nlohmann::json> post_admin(const std::string& path, const nlohmann::json& body) const;
+
+  // What the next request does if this machine's helium_control is stopped. Later ones fail, so that a command which
+  // polls does not undo `helium stop`.
+  mutable IfStopped if_stopped = IfStopped::kStart;
 
  private:
   Result<http::Response> send(const std::string& method, const std::string& path, const std::string& body) const;

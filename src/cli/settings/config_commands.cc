@@ -24,6 +24,7 @@
 #include "node/daemons/front.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::cli {
 namespace {
@@ -148,6 +149,14 @@ void print_advice_for_nodes(state::Cluster& cluster, const std::set<Effect>& eff
   print_line("Also run 'helium restart' on each of the other nodes, one at a time.");
 }
 
+// This command does not start the control plane, because a setting, such as its port, may be what keeps it from
+// starting.
+Status commit_settings(state::Cluster& cluster, const std::vector<std::string>& words) {
+  if (!state::etcd::is_follower(cluster.dir()) && !control_daemon_responds(cluster))
+    return admin::store_settings(cluster, words);
+  return HELIUM_CALL(ApiClient(), store_settings, words);
+}
+
 Status change_settings(const Assignments& assignments, bool may_restart) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   state::ClusterConfig planned = cluster.config;
@@ -170,11 +179,11 @@ Status change_settings(const Assignments& assignments, bool may_restart) {
   for (const node::Daemon& daemon : node::all_daemons(cluster)) {
     if (node::find_daemon(daemon)) running.insert(daemon.name);
   }
-  HELIUM_TRY(HELIUM_CALL(ApiClient(), store_settings, wanted));
+  HELIUM_TRY(commit_settings(cluster, wanted));
   HELIUM_TRY(cluster.load());
   if (Status applied = may_restart ? restart_for(cluster, effects, running) : Status(); !applied) {
     print_progress("Returning to the previous settings ...");
-    HELIUM_TRY(HELIUM_CALL(ApiClient(), store_settings, previous));
+    HELIUM_TRY(commit_settings(cluster, previous));
     HELIUM_TRY(cluster.load());
     keep_first_error(applied, restart_for(cluster, effects, running));
     return applied;

@@ -18,10 +18,14 @@ enum class Failpoint {
   // Kills a command at its Nth step. Each request to a daemon, start of a daemon, and write to the cluster's directory
   // counts as two steps, one before and one after it.
   kCliDiesAtStep,
+  // Kills helium_control at the Nth such step of the commands that it runs.
+  kCommandDiesAtStep,
   // Kills the process after it has sent N messages of a change of safekeepers.
   kChangeDiesAfterMessages,
   // Kills helium_control at a step of an operation or a move, such as "before swap" or "after start".
   kControlDiesAt,
+  // Makes every step of an operation fail with a temporary error.
+  kOperationsFail,
   // Kills helium_control when a progress line of a major upgrade starts with the given word.
   kUpgradeDiesAt,
   // Kills helium_control at a step of a merge request, such as "after commit".
@@ -70,7 +74,8 @@ void hit_failpoint(Failpoint failpoint);
 // Kills the process with SIGKILL if the failpoint's value is `step`.
 void hit_failpoint(Failpoint failpoint, std::string_view step);
 
-inline void hit_cli_failpoint() { hit_failpoint(Failpoint::kCliDiesAtStep); }
+inline thread_local Failpoint failpoint_of_steps = Failpoint::kCliDiesAtStep;
+inline void hit_cli_failpoint() { hit_failpoint(failpoint_of_steps); }
 
 // Says which processes inherit a failpoint from the command. Each scope includes the earlier ones.
 enum class FailpointScope { kCommand, kDaemons, kSandboxes };

@@ -28,8 +28,10 @@ struct Definition {
 
 constexpr Definition kDefinitions[] = {
     {Failpoint::kCliDiesAtStep, "cli_dies_at_step", ValueKind::kNumber, FailpointScope::kCommand},
+    {Failpoint::kCommandDiesAtStep, "command_dies_at_step", ValueKind::kNumber},
     {Failpoint::kChangeDiesAfterMessages, "change_dies_after_messages", ValueKind::kNumber},
     {Failpoint::kControlDiesAt, "control_dies_at", ValueKind::kStep},
+    {Failpoint::kOperationsFail, "operations_fail", ValueKind::kNone},
     {Failpoint::kUpgradeDiesAt, "upgrade_dies_at", ValueKind::kStep},
     {Failpoint::kMergeDiesAt, "merge_dies_at", ValueKind::kStep},
     {Failpoint::kMergeDiesAtStep, "merge_dies_at_step", ValueKind::kNumber},

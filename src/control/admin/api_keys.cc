@@ -9,7 +9,6 @@
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
 #include "control/clients/timelines.h"
-#include "control/core/admin_socket.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/people/audit_log.h"
@@ -20,7 +19,6 @@ namespace helium::admin {
 namespace {
 
 void log_key_command(const state::Cluster& cluster, std::string_view event, const control::ApiKey& key) {
-  const control::LogToControlLog redirection(cluster);
   control::log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
   (void)people::append_audit_entry(
       cluster, people::command_entry(event == "created" ? "helium api-key create" : "helium api-key revoke",

@@ -1,12 +1,12 @@
 #include "control/admin/changes.h"
 
 #include "common/base/output.h"
-#include "control/admin/dispatch.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/people/audit_log.h"
 #include "control/people/users.h"
 #include "control/records/error_codes.h"
+#include "control/state/notice.h"
 
 namespace helium::admin {
 
@@ -35,7 +35,7 @@ Status change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& 
   return control::run_command_operation(
       cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
         HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
-        HELIUM_TRY(check_not_interrupted());
+        HELIUM_TRY(state::check_not_interrupted());
         HELIUM_TRY(plan(*tenant, operation, now));
         audit_operation(cluster, *tenant, operation);
         return {};

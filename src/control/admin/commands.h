@@ -1,6 +1,6 @@
 // The operator's commands, which the leader runs for `helium` (docs/protocols/admin.md).
 //
-// Each function blocks, prints its output, and returns a one-line error. It may run in helium_control, so it must not
+// Each function blocks, prints its output, and returns a one-line error. It runs in helium_control, so it must not
 // use the terminal, the environment, the working directory or static variables. Its name and the order of its
 // parameters are part of the protocol. To add one, also list it in dispatch.cc.
 
@@ -166,6 +166,28 @@ Status verify_branch(state::Cluster& cluster, const VerifyOptions& options);
 // tenants.
 Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint64_t> to);
 Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to);
+
+struct PageserverOptions {
+  uint16_t port = 0, http_port = 0;
+  std::string disk_budget, memory_budget, job_budget;
+};
+HELIUM_FIELDS(PageserverOptions, port, http_port, disk_budget, memory_budget, job_budget)
+// Adds and starts a pageserver. A port of 0 selects a free port. An empty budget is that of the newest pageserver.
+Status add_pageserver(state::Cluster& cluster, const PageserverOptions& options);
+Status remove_pageserver(state::Cluster& cluster, uint64_t id);
+Status add_safekeeper(state::Cluster& cluster, std::optional<uint16_t> pg_port, std::optional<uint16_t> http_port);
+Status replace_safekeeper(state::Cluster& cluster, uint64_t old_id, uint64_t new_id, bool aborts);
+
+// Tells the safekeeper, or else the pageservers, what they have missed while they were stopped.
+Status update_started_storage(state::Cluster& cluster, std::optional<uint64_t> safekeeper);
+// Does the part of `helium start` that follows the start of the daemons. It continues after an error, and returns the
+// first.
+Status finish_start(state::Cluster& cluster, bool with_endpoints);
+Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& names);
+
+// Makes a branch of a timeline that the pageserver has imported. `report` is the output of `helium_transfer stage`.
+Status register_import(state::Cluster& cluster, const BranchSelector& branch, TenantId tenant, TimelineId timeline,
+                       const std::string& report);
 
 // Moves all data off the node. With `waits`, it prints the progress, and returns when the node is empty.
 Status drain_node(state::Cluster& cluster, const std::string& name, bool waits);

@@ -1,13 +1,14 @@
 #include "control/admin/dispatch.h"
 
 #include <atomic>
-#include <csignal>
 
 #include "common/base/output.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "control/admin/commands.h"
 #include "control/records/error_codes.h"
+#include "common/base/failpoint.h"
+#include "control/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -98,6 +99,14 @@ Status call_by_name(state::Cluster& cluster, const CommandRequest& request) {
   HELIUM_COMMAND(configure_placement);
   HELIUM_COMMAND(isolate_cluster);
   HELIUM_COMMAND(store_settings);
+  HELIUM_COMMAND(add_pageserver);
+  HELIUM_COMMAND(remove_pageserver);
+  HELIUM_COMMAND(add_safekeeper);
+  HELIUM_COMMAND(replace_safekeeper);
+  HELIUM_COMMAND(update_started_storage);
+  HELIUM_COMMAND(finish_start);
+  HELIUM_COMMAND(start_endpoints);
+  HELIUM_COMMAND(register_import);
 #undef HELIUM_COMMAND
   return fail(ErrorCode::kInvalid, "the server's release does not have this command");
 }
@@ -107,23 +116,25 @@ constexpr size_t kRunningCommandsMax = 256;
 struct StartedCommands {
   struct Command {
     CommandProgress progress;
-    bool is_interrupted = false;
+    std::atomic<bool> is_interrupted = false;
     std::chrono::steady_clock::time_point awaited_at = std::chrono::steady_clock::now();
   };
   Mutex mutex;
   CondVar ended;
   std::map<std::string, Command> by_id GUARDED_BY(mutex);
 } started_commands;
-thread_local std::string id_of_own_command;
-std::atomic<bool> has_got_sigint = false;
 
 void run_started_command(state::Cluster& cluster, const CommandRequest& request, const std::string& id) {
-  id_of_own_command = id;
+  {
+    const MutexLock lock(started_commands.mutex);
+    state::interruption = &started_commands.by_id[id].is_interrupted;
+  }
+  failpoint_of_steps = Failpoint::kCommandDiesAtStep;
   const OutputScope capture([&](std::FILE* stream, std::string_view text) {
     const MutexLock lock(started_commands.mutex);
     started_commands.by_id[id].progress.output.push_back({stream == stdout, std::string(text)});
   });
-  const Status done = run_command(cluster, request);
+  const Status done = catch_command_errors([&] { return call_by_name(cluster, request); });
   const MutexLock lock(started_commands.mutex);
   CommandProgress& progress = started_commands.by_id[id].progress;
   progress.has_ended = true;
@@ -132,10 +143,6 @@ void run_started_command(state::Cluster& cluster, const CommandRequest& request,
 }
 
 }  // namespace
-
-Status run_command(state::Cluster& cluster, const CommandRequest& request) {
-  return catch_command_errors([&] { return call_by_name(cluster, request); });
-}
 
 Status catch_command_errors(const std::function<Status()>& command) try {
   return command();
@@ -181,25 +188,6 @@ Result<CommandProgress> wait_for_command(const std::string& id, bool interrupts)
   CommandProgress progress = std::exchange(found->second.progress, {id});
   if (progress.has_ended) started_commands.by_id.erase(found);
   return progress;
-}
-
-Status check_not_interrupted() {
-  const MutexLock lock(started_commands.mutex);
-  const bool is_interrupted =
-      id_of_own_command.empty() ? has_got_sigint.load() : started_commands.by_id[id_of_own_command].is_interrupted;
-  return is_interrupted ? fail(ErrorCode::kCanceled, "the command was interrupted") : Status();
-}
-
-InterruptScope::InterruptScope() {
-  if (output_to_log) return;
-  previous_ = std::signal(SIGINT, [](int) {
-    has_got_sigint = true;
-    std::signal(SIGINT, SIG_DFL);
-  });
-}
-
-InterruptScope::~InterruptScope() {
-  if (!output_to_log) std::signal(SIGINT, previous_);
 }
 
 }  // namespace helium::admin

@@ -4,7 +4,6 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 #include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -25,7 +24,7 @@ Status for_each_branch(state::Cluster& cluster, const BranchSelector& selector,
   HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
   Status first_error;
   for (const state::TimelineConfig& timeline : tenant->timelines) {
-    HELIUM_TRY(check_not_interrupted());
+    HELIUM_TRY(state::check_not_interrupted());
     if (control::is_hidden_snapshot(timeline.branch)) continue;
     if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
       keep_first_error(first_error, action(cluster.config, {tenant->id, timeline.id}, timeline));
@@ -63,7 +62,7 @@ Status run_branch_maintenance(const state::ClusterConfig& config, const TenantTi
           ? ""
           : (kind == MaintenanceKind::kImages ? "?images_upto_lsn=" : "?upto_lsn=") + to_string(flushed);
   while (true) {
-    HELIUM_TRY(check_not_interrupted());
+    HELIUM_TRY(state::check_not_interrupted());
     HELIUM_ASSIGN(const json response,
                   clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/compact" + query, nullptr,
                                            clients::kBulkTimeout));

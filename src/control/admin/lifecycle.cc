@@ -9,7 +9,6 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
-#include "control/core/admin_socket.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
@@ -24,12 +23,9 @@ namespace {
 
 // Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
 Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
-                                                         const state::TimelineConfig* branch = nullptr,
-                                                         bool include_static = true) {
+                                                         const state::TimelineConfig* branch = nullptr) {
   std::vector<control::Endpoint> endpoints =
       control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()});
-  if (!include_static)
-    std::erase_if(endpoints, [](const control::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
   HELIUM_TRY(control::stop_frozen(cluster, endpoints));
   for (const control::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
@@ -268,10 +264,6 @@ Status restore_timeline(state::Cluster& cluster, const RestoreOptions& options) 
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const state::TimelineConfig* from, clients::find_branch(*tenant, from_name));
-  // While helium_control runs, a client can wake a stopped endpoint at any time, so the user cannot be asked to stop
-  // the endpoints, and the operation does it. Static endpoints stay on the old timeline and may keep running.
-  if (!control::control_daemon_responds(cluster))
-    HELIUM_TRY(stopped_endpoints(cluster, tenant_id, branch, /*include_static=*/false));
   const TimelineId old_id = branch->id;
   HELIUM_ASSIGN(const BranchOrigin origin,
                 choose_origin(cluster, tenant_id, *from, options.moment, random_id<TimelineId>()));

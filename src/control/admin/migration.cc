@@ -4,11 +4,11 @@
 
 #include "common/base/output.h"
 #include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 #include "control/admin/nodes.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/migration.h"
+#include "control/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -38,7 +38,7 @@ Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint
     HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
   Status first_error;
   for (const state::TenantConfig& tenant : state::SharedList(cluster.config.tenants)) {
-    HELIUM_TRY(check_not_interrupted());
+    HELIUM_TRY(state::check_not_interrupted());
     if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
   }
   if (first_error)

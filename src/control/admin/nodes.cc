@@ -11,7 +11,6 @@
 #include "common/base/ids.h"
 #include "common/base/output.h"
 #include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 #include "control/admin/nodes.h"
 #include "control/admin/text.h"
 #include "control/backup/state_upload.h"
@@ -84,7 +83,7 @@ Status wait_until_drained(const state::Cluster& cluster, state::NodeId id) {
     if (printed.insert(text).second) print_progress("{} ...", text);
   };
   for (;; std::this_thread::sleep_for(kNodePollInterval)) {
-    HELIUM_TRY(check_not_interrupted());
+    HELIUM_TRY(state::check_not_interrupted());
     HELIUM_ASSIGN(const placement::PlacementStatus status, fetch_current_placement(cluster));
     HELIUM_ASSIGN(const placement::NodePlacement node, placement_of(status, id));
     if (!node.is_draining) return fail(ErrorCode::kExists, "another command has ended the drain");

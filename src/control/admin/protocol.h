@@ -6,6 +6,9 @@
 
 namespace helium::admin {
 
+// The Unix socket in the directory run. Requests carry no key, because only the owner of all keys can reach it.
+inline constexpr const char* kSocketName = "admin.sock";
+
 struct CommandRequest {
   std::string name;          // of a function in commands.h
   nlohmann::json arguments;  // by their position, starting with "1"

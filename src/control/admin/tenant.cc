@@ -11,7 +11,6 @@
 #include "common/io/pg_distribution.h"
 #include "control/admin/changes.h"
 #include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 #include "control/admin/text.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/storage_api.h"
@@ -20,6 +19,7 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/state/postgres_builds.h"
+#include "control/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -36,26 +36,6 @@ state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string&
   timeline.creation =
       state::PendingCreation{.data_checksums = requested.data_checksums, .ancestor_lsn = Lsn(), .exact = false};
   return timeline;
-}
-
-bool matches_pending_creation(const state::TimelineConfig& timeline, const state::InitdbOptions& requested) {
-  return timeline.creation && !timeline.ancestor_id && timeline.pg_version == requested.pg_version &&
-         timeline.creation->data_checksums == requested.data_checksums;
-}
-
-// Finds a matching tenant left by an interrupted 'tenant create', so that the repeated command can finish it.
-const state::TenantConfig* find_unfinished_tenant(const state::Cluster& cluster, const TenantCreateOptions& options) {
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (!tenant.project.name.empty()) continue;  // Skip tenants that the API created.
-    if (tenant.timelines.size() != 1 || !matches_pending_creation(tenant.timelines.front(), options.cluster)) continue;
-    if (control::has_running_command(cluster, tenant.id)) continue;
-    const bool tenant_id_matches = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
-    const bool timeline_id_matches =
-        options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
-    if (tenant_id_matches && timeline_id_matches && options.pageserver.value_or(tenant.pageserver) == tenant.pageserver)
-      return &tenant;
-  }
-  return nullptr;
 }
 
 // Fails if the ids that the user chose for a new tenant are in use.
@@ -104,7 +84,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
   HELIUM_TRY(check_storage(cluster.config, pageserver));
   std::optional<TenantId> default_before;
   const auto plan = [&](control::Operation& operation, state::Instant) -> Status {
-    HELIUM_TRY(check_not_interrupted());
+    HELIUM_TRY(state::check_not_interrupted());
     HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
     HELIUM_TRY(cluster.config.find_pageserver(pageserver));
     state::TenantConfig& tenant = cluster.config.tenants.emplace_back();
@@ -127,26 +107,11 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
   return fail(done.error());
 }
 
-// Finishes the tenant that an interrupted command with the same options began to create, or else creates one.
-Result<TenantTimelineId> create_or_finish_tenant(state::Cluster& cluster, const TenantCreateOptions& options) {
-  const state::TenantConfig* unfinished = find_unfinished_tenant(cluster, options);
-  if (unfinished == nullptr) return create_new_tenant(cluster, options);
-  const TenantTimelineId id{unfinished->id, unfinished->timelines.front().id};
-  HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
-  if (options.set_default) {
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-      if (config.find_tenant(id.tenant)) config.default_tenant = id.tenant;
-      return {};
-    }));
-  }
-  return id;
-}
-
 }  // namespace
 
 Status create_tenant(state::Cluster& cluster, const TenantCreateOptions& requested) {
   HELIUM_ASSIGN(const TenantCreateOptions options, with_default_version(cluster.config, requested));
-  HELIUM_ASSIGN(const TenantTimelineId created, create_or_finish_tenant(cluster, options));
+  HELIUM_ASSIGN(const TenantTimelineId created, create_new_tenant(cluster, options));
   const auto [id, main] = created;
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, created));
   print_line("tenant {} successfully created on {}", to_string(id),
@@ -201,25 +166,19 @@ Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& req
   HELIUM_ASSIGN(const TimelineCreateOptions options, with_default_version(cluster.config, requested));
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
-  const state::TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
-  if (unfinished != nullptr && matches_pending_creation(*unfinished, options.cluster)) {
-    id.timeline = unfinished->id;
-    HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
-  } else {
-    HELIUM_TRY(prepare_tenant(cluster, to_string(id.tenant)));
-    HELIUM_TRY(clients::check_new_branch_name(*cluster.config.find_tenant(id.tenant), options.branch_name));
-    HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
-    HELIUM_TRY(state::select_postgres(cluster, options.cluster.pg_version));
-    HELIUM_TRY(check_storage(cluster.config, cluster.config.pageserver_of(id.tenant).id));
-    const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
-      HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
-      HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
-      control::plan_creation(operation, current.timelines.emplace_back(
-                                            new_root_timeline(id.timeline, options.branch_name, options.cluster)));
-      return {};
-    };
-    HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
-  }
+  HELIUM_TRY(prepare_tenant(cluster, to_string(id.tenant)));
+  HELIUM_TRY(clients::check_new_branch_name(*cluster.config.find_tenant(id.tenant), options.branch_name));
+  HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
+  HELIUM_TRY(state::select_postgres(cluster, options.cluster.pg_version));
+  HELIUM_TRY(check_storage(cluster.config, cluster.config.pageserver_of(id.tenant).id));
+  const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
+    HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
+    control::plan_creation(operation, current.timelines.emplace_back(
+                                          new_root_timeline(id.timeline, options.branch_name, options.cluster)));
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
   print_line("Created timeline '{}' at Lsn {} for tenant: {}", to_string(id.timeline), to_string(timeline->start_lsn),
              to_string(id.tenant));
@@ -227,23 +186,6 @@ Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& req
 }
 
 namespace {
-
-// Finishes an interrupted 'timeline branch' with the same name. Returns kExists if that command chose a different
-// ancestor or LSN than is requested now.
-Status finish_interrupted_branch(state::Cluster& cluster, const TenantTimelineId& id, const BranchOptions& options) {
-  HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
-  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
-  HELIUM_ASSIGN(const state::TimelineConfig* ancestor,
-                clients::find_branch(*cluster.config.find_tenant(id.tenant), options.ancestor_branch_name));
-  HELIUM_ASSIGN(const clients::BranchPoint requested,
-                clients::choose_branch_point(cluster.config, id.tenant, *ancestor, options.moment));
-  if (timeline->ancestor_id == requested.ancestor_id && timeline->start_lsn == requested.lsn) return {};
-  return fail(ErrorCode::kExists,
-              fmt::format("branch '{}' already exists: an interrupted command began to create it at {}, and it is "
-                          "now finished",
-                          timeline->branch_name, to_string(timeline->start_lsn)),
-              fmt::format("To create a branch at {}, choose another --branch-name.", to_string(requested.lsn)));
-}
 
 Result<TimelineId> create_new_branch(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
@@ -268,13 +210,7 @@ Result<TimelineId> create_new_branch(state::Cluster& cluster, const BranchOption
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
-  const state::TimelineConfig* existing = tenant->find_branch(options.branch_name);
-  if (existing != nullptr && existing->creation && !control::has_running_command(cluster, id.tenant)) {
-    id.timeline = existing->id;
-    HELIUM_TRY(finish_interrupted_branch(cluster, id, options));
-  } else {
-    HELIUM_ASSIGN(id.timeline, create_new_branch(cluster, options));
-  }
+  HELIUM_ASSIGN(id.timeline, create_new_branch(cluster, options));
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
   print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id.timeline),
              to_string(timeline->start_lsn), to_string(id.tenant), options.ancestor_branch_name);

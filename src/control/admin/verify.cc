@@ -11,7 +11,6 @@
 #include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "control/admin/commands.h"
-#include "control/admin/dispatch.h"
 #include "control/admin/text.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/now.h"
@@ -20,6 +19,7 @@
 #include "control/core/computes/node_calls.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
+#include "control/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -114,13 +114,12 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
     if (const state::SafekeeperConfig* safekeeper = config.find_safekeeper(member))
       request["safekeepers"].push_back(to_string(config.advertised_address(*safekeeper).pg()));
   HELIUM_ASSIGN(std::string text, clients::start_verification(config, target.id, request.dump()));
-  const InterruptScope interruptible;
   for (int polls = 1;; ++polls) {
     const json state = parse_json(text);
     const std::string phase = state.value("state", "");
     if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
-    if (!check_not_interrupted()) HELIUM_TRY(clients::cancel_verification(config, target.id));
+    if (!state::check_not_interrupted()) HELIUM_TRY(clients::cancel_verification(config, target.id));
     if (polls % kPollsPerLine == 0) show_progress(state);
     std::this_thread::sleep_for(kPoll);
     HELIUM_ASSIGN(text, clients::verification_state(config, target.id));

@@ -1,6 +1,7 @@
 #include "control/api/daemon.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <prometheus/counter.h>
 #include <prometheus/gauge.h>
 #include <prometheus/registry.h>
@@ -24,7 +25,6 @@
 #include "control/api/large_bodies.h"
 #include "control/api/reconcilers.h"
 #include "control/controller/controller.h"
-#include "control/core/admin_socket.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/housekeeper.h"
@@ -40,6 +40,9 @@
 #include "node/daemons/leader/forwarding.h"
 #include "node/daemons/leadership.h"
 #include "control/core/operations/command_operations.h"
+#include "control/admin/protocol.h"
+#include "node/daemons/front.h"
+#include "common/io/unix_socket.h"
 
 namespace helium::api {
 namespace {
@@ -91,6 +94,20 @@ class ControlMetrics {
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
 
+Result<Fd> listen_for_commands(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const Fd dir, open_file(cluster.dir() / "run", O_PATH));
+  HELIUM_ASSIGN(Fd listener, listen_in(dir, admin::kSocketName));
+  if (::fchmodat(dir.get(), admin::kSocketName, 0600, 0) != 0)
+    return fail_errno("set the permissions of the admin socket", errno);
+  return listener;
+}
+
+// Returns 0 if the file is missing. SQLite keeps it open, so a new file cannot get the same number.
+ino_t inode_of_state(const state::Cluster& cluster) {
+  struct stat file{};
+  return ::stat((cluster.dir() / "control.db").c_str(), &file) == 0 ? file.st_ino : 0;
+}
+
 Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
                        const DirWatch& dir) {
   HELIUM_TRY(nodes::RouteFeed::claim_routes(cluster));
@@ -105,7 +122,6 @@ Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::
   }
   HELIUM_TRY(route_feed.start(cluster));
   HELIUM_TRY(jobs::open_jobs(cluster));
-  merges::enable_merge_runner();
   return engine.resume(cluster);
 }
 
@@ -132,6 +148,7 @@ Status serve_cluster() {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());
   state::Cluster& cluster = *borrowed;
   const DirWatch dir(cluster.dir());
+  const ino_t opened_state = inode_of_state(cluster);
   const state::FrontPorts ports = cluster.config.control.listen;
   HELIUM_TRY(make_dirs(cluster.dir() / "run"));
   HELIUM_ASSIGN(const Fd instance_lock, open_file(cluster.dir() / "run" / "control.lock", O_CREAT | O_RDWR));
@@ -141,7 +158,7 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
   HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_proxy(cluster, wire::kWakeSocket));
   HELIUM_ASSIGN(Fd console_listener, control::listen_for_proxy(cluster, wire::kConsoleSocket));
-  HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
+  HELIUM_ASSIGN(Fd admin_listener, listen_for_commands(cluster));
   ControlMetrics metrics;
   nodes::NodeReports node_reports;
   ThreadPool reconciler_threads(/*max_threads=*/64);
@@ -218,7 +235,7 @@ Status serve_cluster() {
   HELIUM_ASSIGN(const auto console_server,
                 http::BasicServer::start(std::move(console_listener),
                                          with_large_bodies("console", serve_console, check_large_console_body)));
-  placement.start_detection();
+  if (is_replica) placement.start_detection();
   const PeriodicTask timer(control::ReconcilerQueue::kTick, PeriodicTask::FirstRun::kImmediately, [&] {
     reconcilers.start_due();
     engine.retry_due();
@@ -228,12 +245,26 @@ Status serve_cluster() {
   const bool delays_tasks =
       !cluster.config.has_network() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
   if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
-  control::Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
-  add_reconcilers(reconcilers, engine, housekeeper, *metrics.registry);
-  placement.start();
+  std::optional<control::Housekeeper> housekeeper;
+  reconcilers.add("interrupted operations", 2s, [&]() -> Status {
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> current, engine.borrow_cluster());
+    return engine.resume(*current);
+  });
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
-  while (wait_for_stop(dir, 100ms) == 0) {
+  for (bool is_reconciling = false; wait_for_stop(dir, 100ms) == 0;) {
+    process::reap_daemons();
+    if (inode_of_state(cluster) != opened_state) {
+      log::info("control.db was deleted or replaced");
+      break;
+    }
+    // A command may have started this process in a stopped cluster, where nothing must expire, move or start by itself.
+    if (!is_reconciling && (is_reconciling = is_replica || node::is_node_started(cluster))) {
+      housekeeper.emplace(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
+      add_reconcilers(reconcilers, engine, *housekeeper, *metrics.registry);
+      if (!is_replica) placement.start_detection();
+      placement.start();
+    }
     if (nodes::should_hand_over_leadership(engine, node_reports)) break;
     if (placement.knows_better_leader()) {
       log::info("another control node reaches a node that this one does not, so this one hands over");

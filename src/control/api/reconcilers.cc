@@ -64,7 +64,6 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
     sample_running_endpoints(cluster, work);
   };
   add("housekeeping", 1s, run_housekeeping, &housekeeper, make_shared<std::string>());
-  add("interrupted operations", 2s, &control::Engine::resume, &engine);
   add("nodes", 1s, nodes::maintain_nodes);
   add("derived access", 2s, end_grants_without_source);
   add("old jobs", 2s, remove_old_jobs);

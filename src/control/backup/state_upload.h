@@ -1,6 +1,6 @@
 // Keeps the object store's copy of a cluster's state current, and reports how old it is.
 //
-// helium_control uploads within a second of each change. A command that ran without it uploads before it exits. They
+// helium_control uploads within a second of each change. In a stopped cluster, a command uploads before it exits. They
 // take turns through the lock file backup/lock in the cluster directory, and record the outcome in backup/status.json.
 // The functions block and are thread safe. Never upload while holding the cluster lock.
 #pragma once

@@ -210,6 +210,7 @@ Status store_import(const state::ClusterConfig& config, const ImportDir& dir, co
 }
 
 Status remove_import(state::Cluster& cluster, const TenantTimelineId& id, const fs::path& path) {
+  HELIUM_ASSIGN(const state::WorkLock end_lock, lock_end_of_import(cluster, id.timeline));
   const Status ended = end_import_at_pageserver(cluster, id);
   std::error_code error;
   // A tenant's code may have nested directories so deeply that fs::remove_all() would use up all descriptors.

@@ -13,6 +13,7 @@
 
 #include "common/io/fd.h"
 #include "control/state/cluster.h"
+#include "control/state/work_lock.h"
 
 namespace helium::clients {
 
@@ -34,6 +35,11 @@ Result<ImportDir> create_import_dir(const state::Cluster& cluster, const TenantT
 // `on_progress` with a line of text every two seconds. Returns kCanceled if `is_canceled` returns true.
 Status store_import(const state::ClusterConfig& config, const ImportDir& dir, const std::function<bool()>& is_canceled,
                     const std::function<void(const std::string&)>& on_progress);
+
+// Held while an import is registered or removed. Its command may give up while the leader is still registering it.
+inline Result<state::WorkLock> lock_end_of_import(const state::Cluster& cluster, const TimelineId& timeline) {
+  return state::WorkLock::acquire(cluster, "the import of timeline " + to_string(timeline));
+}
 
 // Ends the import at the pageserver, deletes its timeline unless control.db lists it, and removes the directory `path`.
 // If the pageserver does not respond, the directory stays without its data for a later attempt. Reloads the cluster.

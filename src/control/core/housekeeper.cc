@@ -122,7 +122,6 @@ Housekeeper::Housekeeper(Engine& engine, OnUsage on_usage)
 Status Housekeeper::tick() {
   const auto time = std::chrono::steady_clock::now();
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
-  process::reap_daemons();
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
   const std::vector<Endpoint> running = running_endpoints(*cluster);
   for (const Endpoint& endpoint : running) {

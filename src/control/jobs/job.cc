@@ -262,8 +262,6 @@ Result<JobRecord> start_job(control::Engine& engine, JobRecord record, Job::Work
   const TenantId tenant = record.tenant;
   {
     MutexLock lock(table.mutex);
-    if (table.dir.empty())
-      return fail(control::kTemporarilyUnavailable, "this request needs the control plane, which is not running");
     if (::mkdir(table.dir.c_str(), 0700) != 0 && errno != EEXIST)
       return fail_errno("could not create the directory for jobs", errno);
     const auto has_slot = [&]() REQUIRES(table.mutex) {

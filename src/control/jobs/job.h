@@ -89,11 +89,11 @@ class Job {
 };
 
 // Reads the stored jobs, and marks those that were running as failed. helium_control calls it once before it serves
-// requests. In a process that has not called it, start_job() fails.
+// requests.
 Status open_jobs(const state::Cluster& cluster);
 
 // Starts `work` on a new thread. Errors: kTooManyRequests if the project or the server runs too many jobs,
-// kTemporarilyUnavailable if this process is not helium_control, and kNoSpace.
+// and kNoSpace.
 Result<JobRecord> start_job(control::Engine& engine, JobRecord record, Job::Work work);
 // Returns the job's record after it has ended or `wait` has passed. Errors: kObjectNotFound.
 Result<JobRecord> find_job(const TenantId& tenant, const std::string& id, Timeout wait = Timeout(0));

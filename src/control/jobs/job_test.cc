@@ -38,7 +38,7 @@ class Jobs : public testing::Test {
   std::string dir_ = std::filesystem::temp_directory_path() / "helium-jobs-XXXXXX";
   std::optional<state::Cluster> cluster_;
   const TenantId tenant_ = random_id<TenantId>();
-  control::Engine engine_{control::Engine::Mode::kCallingThread};
+  control::Engine engine_;
 };
 
 TEST_F(Jobs, AProjectRunsOnlyAFewAtATime) {

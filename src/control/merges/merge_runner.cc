@@ -34,7 +34,6 @@ struct Attempt {
 };
 
 struct Runner {
-  std::atomic<bool> is_enabled = false;
   Mutex mutex;
   CondVar job_ended;
   std::map<std::string, Attempt> attempts GUARDED_BY(mutex);  // By the id of the request.
@@ -152,17 +151,10 @@ Status close_if_branch_is_gone(control::Engine& engine, state::Cluster& cluster,
 
 }  // namespace
 
-void enable_merge_runner() { runner().is_enabled = true; }
-
-Status check_merge_runner() {
-  if (runner().is_enabled) return {};
-  return fail(control::kTemporarilyUnavailable, "this request needs the control plane, which is not running");
-}
-
 void advance_request(control::Engine& engine, const TenantId& tenant, const std::string& id) {
   Runner& self = runner();
   const auto cluster = engine.borrow_cluster();
-  if (!cluster || !self.is_enabled) return;
+  if (!cluster) return;
   const std::string job_id = fmt::format("{}-{}", kMergeJobKind, hex(random_id_bytes()).substr(0, 20));
   Result<MergeRequest> request;
   {

@@ -8,11 +8,6 @@
 
 namespace helium::merges {
 
-// helium_control calls this once, after jobs::open_jobs().
-void enable_merge_runner();
-// Errors: kTemporarilyUnavailable in a process that has not called enable_merge_runner().
-Status check_merge_runner();
-
 // Starts the job that the stored request needs, or cancels the one that it no longer wants. Call it after each change.
 // If the project has too many jobs, the request waits for start_waiting_jobs().
 void advance_request(control::Engine& engine, const TenantId& tenant, const std::string& id);

@@ -4,12 +4,23 @@
 
 #pragma once
 
+#include <atomic>
 #include <string>
 #include <thread>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/result.h"
 
 namespace helium::state {
+
+// It is set on the thread of a command, and its value becomes true when the user interrupts that command.
+inline thread_local const std::atomic<bool>* interruption = nullptr;
+
+// Long loops call this, and so does a plan. Errors: kCanceled.
+inline Status check_not_interrupted() {
+  return interruption != nullptr && *interruption ? fail(ErrorCode::kCanceled, "the command was interrupted")
+                                                  : Status();
+}
 
 class WaitNotice {
  public:

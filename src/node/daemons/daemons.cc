@@ -22,6 +22,7 @@
 #include "control/state/postgres_builds.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/daemons/node_marker.h"
+#include "control/state/notice.h"
 
 namespace helium::node {
 namespace {
@@ -289,15 +290,20 @@ bool has_crashed(const Daemon& daemon) {
 
 void keep_stopped(const Daemon& daemon) {
   const Result<Fd> created = open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
+  // The text takes a block, which is free for the pid file when the daemon has to start on a full disk.
+  if (created) (void)pwrite_all(*created, as_bytes(std::string_view("stopped\n")), 0);
   if (!created && created.error().code != ErrorCode::kNotFound)
     print_progress("warning: {} may be restarted automatically: {}", daemon.name, created.error().message);
 }
+
+void allow_restart(const Daemon& daemon) { ::unlink(stop_marker_of(daemon).c_str()); }
 
 bool was_stopped_by_command(const Daemon& daemon) { return ::access(stop_marker_of(daemon).c_str(), F_OK) == 0; }
 
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
                         uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
-                        std::string (*waits_for)(const std::string& body), const Fd& ready_pipe) {
+                        std::string (*waits_for)(const std::string& body), const Fd& ready_pipe,
+                        bool is_interruptible) {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
   constexpr Backoff kBackoff{Timeout(1), Timeout(10)};
@@ -310,6 +316,7 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
         http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
     const Readiness readiness = response ? is_ready(*response) : Readiness::kNotYet;
     if (readiness == Readiness::kReady && !process::has_exited(pid)) return {};
+    if (is_interruptible) HELIUM_TRY(state::check_not_interrupted());
     if (response && waits_for != nullptr) wait_reporter.update(name, waits_for(*response));
     if (process::has_exited(pid)) return fail(error_with_log_tail(name + " exited during startup", files, log_offset));
     if (readiness == Readiness::kFailed) {
@@ -377,7 +384,7 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
   // The daemons that are already running (with their pid) or whose ports are free (without a pid).
   std::vector<std::pair<const Daemon*, std::optional<pid_t>>> startable;
   for (const Daemon& daemon : daemons) {
-    ::unlink(stop_marker_of(daemon).c_str());
+    allow_restart(daemon);
     const std::optional<pid_t> running = find_daemon(daemon);
     const Status has_ports = running ? Status() : wait_for_ports(daemon);
     HELIUM_TRY(defer_optional_error(daemon, has_ports));

@@ -77,13 +77,15 @@ Status print_daemon_status(const Daemon& daemon);
 enum class Readiness { kNotYet, kReady, kFailed };
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
                         uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
-                        std::string (*waits_for)(const std::string& body) = nullptr, const Fd& ready_pipe = {});
+                        std::string (*waits_for)(const std::string& body) = nullptr, const Fd& ready_pipe = {},
+                        bool is_interruptible = false);
 
 // Fails with advice unless `node` is this machine. `daemon_name` is for the message, such as "safekeeper 4".
 Status check_is_local(const state::ClusterConfig& config, state::NodeId node, const std::string& daemon_name);
 
 // Makes helium_node leave the daemon alone, as stop_daemons() does.
 void keep_stopped(const Daemon& daemon);
+void allow_restart(const Daemon& daemon);  // Undoes that.
 // Returns true if stop_daemons() has stopped the daemon of a node, and start_daemons() has not been called for it
 // since. helium_node leaves such a daemon alone.
 bool was_stopped_by_command(const Daemon& daemon);

@@ -80,6 +80,8 @@ Daemon node_agent_daemon(const state::Cluster& cluster) {
   return daemon;
 }
 
+bool is_node_started(const state::Cluster& cluster) { return find_daemon(node_agent_daemon(cluster)).has_value(); }
+
 Daemon relay_daemon(const state::Cluster& cluster) {
   const HostPort address = relay_address(*cluster.config.find_node(cluster.config.own_node));
   Daemon daemon = front_daemon(cluster, "relay", {address.port, address.port, address.host});

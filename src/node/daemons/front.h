@@ -12,6 +12,9 @@ inline constexpr const char* kNodeAgentId = "node";
 HostPort node_agent_address(const state::Cluster& cluster, const state::NodeConfig& node);
 // Returns this machine's helium_node.
 Daemon node_agent_daemon(const state::Cluster& cluster);
+// Returns true if helium_node is running. A pid file would not do, because a backup or a power loss leaves one.
+bool is_node_started(const state::Cluster& cluster);
+
 // Returns the daemons that the roles of this machine call for. The storage daemons come first.
 std::vector<Daemon> all_daemons(const state::Cluster& cluster);
 // Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the

@@ -181,7 +181,8 @@ Status wait_for_local_agent(const state::Cluster& cluster, const control::Endpoi
                             const LaunchedCompute& compute) {
   return wait_until_ready("endpoint " + endpoint.name, compute.pid, control::agent_address(cluster, endpoint),
                           cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout,
-                          compute_readiness, parse_waiting_for, compute.ready_pipe);
+                          compute_readiness, parse_waiting_for, compute.ready_pipe,
+                          /*is_interruptible=*/bool(compute.cancel_pipe));
 }
 
 auth::Claims compute_claims(const control::Endpoint& endpoint, uint64_t start_number, state::NodeId node) {

@@ -286,7 +286,7 @@ def test_a_job_says_that_an_operation_has_stopped_its_compute(api, slow):
     path = f"{slow.project}/diffs/" + api("POST", slow.project + "/diffs", request)["diff"]["id"]
     wait_until(lambda: diff_programs(api.cluster), 60, "the program")
     api.finish(api("DELETE", branch.path))
-    assert "while the job read it" in wait_until(lambda: api("GET", path)["diff"].get("error"), 60, "the job's error")
+    assert "while the job read it" in wait_until(lambda: api("GET", path)["diff"].get("error"), 60, "the job's error")["message"]
     wait_until(lambda: not job_computes(api.cluster), what="the end of the job")
 
 
@@ -300,7 +300,6 @@ def test_a_crash_of_the_control_plane_fails_running_jobs_and_keeps_results(api, 
     cluster.kill("control")
     wait_until(lambda: not diff_programs(cluster), what="the end of the programs")
     assert job_computes(cluster)
-    assert "helium start" in cluster.expect_error("diff", "dev", "--project", shop.project_id)
     cluster.start()
     for each in running:
         assert "restart" in api("GET", f"{slow.project}/row_histories/{each}")["row_history"]["error"]["message"]

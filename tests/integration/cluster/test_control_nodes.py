@@ -126,14 +126,14 @@ def test_followers_forward_and_take_over_from_the_first_node(cluster):
 
 
 def test_an_old_leader_cannot_write_and_a_minority_refuses_changes(cluster):
-    # A stopped helium_control still lends its epoch to the commands on its machine, so only etcd can refuse them.
+    # A stopped helium_control still lends its epoch to `helium config set` on its machine, so only etcd can refuse that.
     old = cluster.hosts[wait_for_leader(cluster)]
     others = [each for each in cluster.hosts.values() if each is not old]
     wait_until(lambda: stop_control_between_commits(old), 60, "a pause between two commits")
     with using(cluster, others[0].name):
         wait_for_leader(cluster, other_than=old.name)
         rename_eventually(cluster, "second leader")
-    assert "is not the leader" in cluster.error_on(old, "api-key", "create", "from-the-old-leader")
+    assert "is not the leader" in cluster.error_on(old, "config", "set", "domain", "from-the-old-leader.test")
     signal_control(old, signal.SIGCONT)
     with using(cluster, old.name):
         wait_until(lambda: cluster.run("api-key", "create", "after-the-pause", check=False).returncode == 0, 90, "a command")

@@ -278,7 +278,7 @@ def test_key_rotation_invalidates_old_tokens_but_keeps_sessions(shared, main):
         try:
             # at this step only some holders have new tokens
             step = len(list((shared.repo / "keys" / "holders").iterdir())) + 3
-            assert shared.run("auth", "rotate", check=False, env=failpoints.env(cli_dies_at_step=step)).returncode == -signal.SIGKILL
+            assert shared.crashes_during("auth", "rotate", command_dies_at_step=step)
             assert "rotation was interrupted" in shared.helium("auth", "status")
             shared.helium("auth", "rotate")
             assert [each.read_to_end() for each in stolen] == [b"", b""]

@@ -315,7 +315,7 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster, size):
     for step in size([4], [2, 4, 10]):
         assert dies_at(cluster, step, "start")
         assert len(re.findall("already running", cluster.start())) == step // 2
-        assert len(cluster_processes(cluster)) == 5
+        assert len(cluster_processes(cluster)) == 6
         cluster.stop()
         assert not cluster_processes(cluster)
     # A daemon without its pid file is found by its port.
@@ -329,15 +329,16 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster, size):
     assert not cluster_processes(cluster)
     cluster.start()
 
-    # tenant create: an unfinished creation is listed, and repeating the command resumes it.
+    # tenant create: an unfinished creation is listed, and the next control plane finishes it.
     def known(json_list):
         return sorted(tenant.get("tenant_id") or tenant["id"] for tenant in json_list)
     step, created = 1, set()
-    while dies_at(cluster, step, "tenant", "create", "--set-default"):
+    while cluster.crashes_during("tenant", "create", "--set-default", command_dies_at_step=step):
         listed = json.loads(cluster.helium("tenant", "list", "--json"))
         assert set(known(cluster.pageserver("GET", "/v1/tenant"))) <= set(known(listed)), step
         cluster.create_tenant()
         created.add(cluster.tenant_id)
+        wait_until(lambda: not json.loads(cluster.helium("status", "--json", check=False))["operations"])
         assert known(cluster.pageserver("GET", "/v1/tenant")) == known(json.loads(cluster.helium("tenant", "list", "--json")))
         (main,) = json.loads(cluster.helium("timeline", "list", "--json"))
         assert main["state"] == "active"
@@ -347,10 +348,10 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster, size):
     # finishes the creation.
     cluster.helium("tenant", "set-default", sorted(created)[0])
     step = 1
-    while dies_at(cluster, step, "timeline", "branch", "--branch-name", f"b{step}"):
+    while cluster.crashes_during("timeline", "branch", "--branch-name", f"b{step}", command_dies_at_step=step):
         if step % 2:
-            output = cluster.start()
-            assert "Finishing" in output or f": b{step} " not in cluster.helium("timeline", "list")
+            cluster.start()
+            assert (f": b{step} " in cluster.helium("timeline", "list")) == (step > 1)
         else:
             again = cluster.run("timeline", "branch", "--branch-name", f"b{step}", check=False)
             assert again.returncode == 0 or "already" in again.stderr, again  # it died after its last step

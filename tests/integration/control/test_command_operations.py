@@ -1,4 +1,4 @@
-"""Commands submit the API's operations. helium_control runs a command if it is running, and otherwise `helium` does."""
+"""Commands submit the API's operations. helium_control runs them."""
 
 import concurrent.futures
 import contextlib
@@ -12,8 +12,7 @@ import threading
 import psycopg
 import pytest
 
-from harness import failpoints
-from harness.cluster import freeze, pid_alive, wait_until
+from harness.cluster import freeze, http, pid_alive, wait_until
 
 pytestmark = pytest.mark.own_cluster
 
@@ -75,8 +74,7 @@ def test_the_daemon_finishes_the_operation_of_a_killed_command(api, dev):
     # The command's second step is the end of the commit that stores the operation, if the branch's roles are stored.
     api("GET", f"{dev.path}/roles")
     api("POST", f"{dev.endpoint}/suspend")
-    api.cluster.kill("control")
-    assert api.cluster.run(*reset_command(dev), check=False, env=failpoints.env(cli_dies_at_step=2)).returncode == -signal.SIGKILL
+    assert api.cluster.crashes_during(*reset_command(dev), command_dies_at_step=2)
     api.cluster.helium("control", "start")
     wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation", 0.2)
     assert dev.sql("TABLE t") == 1
@@ -157,37 +155,53 @@ def test_the_next_daemon_finishes_the_command_of_one_that_died(api, dev):
     assert dev.sql("TABLE t") == 1 and len(dev.timelines() - before) == 1
 
 
-def test_the_daemon_leaves_an_operation_to_the_command_that_runs_it(api, main):
-    cluster = api.cluster
-    cluster.kill("control")
-    # The command stops after it has stored the operation, because its request to the pageserver gets no response.
-    freeze(cluster.pid("pageserver"))
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(os.kill, cluster.pid("pageserver"), signal.SIGCONT)
-        command = cleanup.enter_context(subprocess.Popen([cluster.bin / "helium", "tenant", "attach", main.project_id],
-                                                         env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)},
-                                                         stderr=subprocess.PIPE, text=True))
-        cleanup.callback(command.kill)
-        assert "Waiting for" in command.stderr.readline()
-        cluster.helium("control", "start")
-        # The daemon serves the API only after it has resumed the operations that it found at its start.
-        operation = api("GET", f"{main.project}/operations?limit=1")["operations"][0]
-        assert operation["action"] == "tenant_attach" and not daemon_logged(cluster, "resuming", operation["id"])
-    api.finish({"operations": [operation]})
-    assert daemon_logged(cluster, "resuming", operation["id"])
+@pytest.mark.long
+def test_a_command_says_how_to_replace_a_control_plane_that_hangs(api):
+    freeze(api.cluster.pid("control"))
+    assert "control stop -m immediate" in api.cluster.expect_error("api-key", "create", "refused")
+    api.cluster.helium("control", "stop", "-m", "immediate")
+    assert "refused" not in api.cluster.helium("api-key", "list")
+
+
+def test_commands_start_one_control_plane_and_no_other_daemon(cluster):
+    cluster.stop()
+    cluster.helium("config", "set", "recovery-period", "1h")
+    assert not cluster.files_ending_with(".pid")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        results = list(pool.map(lambda group: cluster.run(group, "list", "--json"), ["tenant", "project"] * 2))
+    assert all(len(json.loads(each.stdout)) == 1 for each in results)
+    assert any("Starting the control plane" in each.stderr for each in results)
+    assert cluster.files_ending_with(".pid") == [cluster.pid_file("control")]
+    cluster.pid_file("node").write_text("4194305\n")  # A power loss or a backup leaves such a file.
+
+    # The daemon does not go on with a database that has been replaced.
+    pid = cluster.pid("control")
+    cluster.helium("control", "backup", "copy.db")
+    for each in list(cluster.repo.glob("control.db*")):
+        each.unlink()
+    (cluster.dir / "copy.db").rename(cluster.repo / "control.db")
+    wait_until(lambda: not pid_alive(pid))
+    assert cluster.tenant_id in cluster.helium("tenant", "list")
+
+    def tasks():
+        return {each["name"] for each in http("GET", cluster.api_port + 1, "/v1/reconcilers")}
+    assert tasks() <= {"interrupted operations"}
+    pid = cluster.pid("control")
+    cluster.helium("start")
+    assert not pid_alive(pid)
+    wait_until(lambda: "housekeeping" in tasks())
 
 
 @pytest.mark.long
 def test_the_next_command_finishes_a_killed_restore_or_deletion(cluster, size):
     """Whenever the command is killed, the change has either not begun, or is complete after the next command."""
     def finish_after_kill(step, *arguments):
-        result = cluster.run(*arguments, check=False, env=failpoints.env(cli_dies_at_step=step))
-        assert result.returncode in (0, -signal.SIGKILL), result
+        has_crashed = cluster.crashes_during(*arguments, command_dies_at_step=step)
         cluster.branch(f"next-{arguments[1]}-{step}")
         assert set(states(cluster).values()) == {"active"}
         at_pageserver = cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline")
         assert len(at_pageserver) == len(states(cluster))
-        return result.returncode == 0
+        return not has_crashed
 
     for step in itertools.count(1, size(3, 1)):
         name = f"b{step}"

@@ -11,6 +11,7 @@ import uuid
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.control_plane import Branch, ControlPlaneCluster
 from harness.cluster import freeze, pid_alive, wait_until
 
@@ -114,8 +115,10 @@ def test_control_dies_deleting(api, dev, when, step):
 
 def test_control_dies_resetting(api, main, dev, size):
     def check_commands_refused():
+        api.cluster.helium("control", "start", env=failpoints.env(operations_fail=True))
         assert "not finished" in api.cluster.expect_error("timeline", "delete", "--yes", dev.id, "--tenant-id", dev.project_id)
         assert "swap" not in moment or "being restored" in api.cluster.expect_error("endpoint", "start", dev.endpoint_id)
+        api.cluster.kill("control")
     for moment in size(["before swap"], [f"{when} {step}" for when in ("before", "after")
                                          for step in ("create_timeline", "close", "stop_endpoints", "swap")]):
         before = main.timelines()

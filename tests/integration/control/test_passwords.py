@@ -3,6 +3,7 @@
 import contextlib
 import json
 import sqlite3
+import subprocess
 
 import psycopg
 import pytest
@@ -96,7 +97,11 @@ def test_a_retried_operation_does_not_undo_what_sql_did_in_between(api, main):
     dev.sql("SELECT 1")
 
     def by_sql(statement):
-        return lambda: api.cluster.helium("psql", dev.id, "--tenant-id", dev.project_id, "-Xc", statement)
+        def run():  # `helium psql` would start the control plane.
+            socket = next(dev.dir.glob("sock/.s.PGSQL.*[0-9]"))
+            subprocess.run(["psql", "-h", "/proc/self/cwd", "-p", socket.suffix[1:], "-U", "cloud_admin", "-Xc", statement, "postgres"],
+                           cwd=socket.parent, check=True)
+        return run
 
     reset = ("POST", f"{dev.path}/roles/{OWNER}/reset_password")
     given = interrupt(api, "after change_catalog", *reset, meanwhile=by_sql(f"ALTER ROLE {OWNER} PASSWORD 'one'"))

@@ -275,11 +275,32 @@ class Cluster:
     def run(self, *arguments, check=True, timeout=180, env=None):
         environment = {key: value for key, value in os.environ.items() if key != "HELIUM_REPO_DIR"}
         environment |= env or {}
+        if arguments[:2] in (("endpoint", "start"), ("endpoint", "restart")) and not self.pid_file("node").exists():
+            self._stop_control_with_other_variables(environment)
         result = subprocess.run([*self.run_as, self.bin / "helium", *arguments], cwd=self.dir, env=environment,
                                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
         if check and result.returncode != 0:
             raise HeliumError(arguments, result)
         return result
+
+    def _stop_control_with_other_variables(self, wanted):
+        """An agent inherits its variables from the control plane, which inherits them from the command that starts it."""
+        with contextlib.suppress(OSError, ValueError):
+            text = pathlib.Path(f"/proc/{self.pid('control')}/environ").read_text()
+            current = dict(each.split("=", 1) for each in text.split("\0") if each)
+            if any(set(current.get(name, "").split(",")) != set(wanted.get(name, "").split(","))
+                   for name in (failpoints.VARIABLE, "HELIUM_COLD", "HELIUM_STATE_SECONDS")):
+                self.run("control", "stop")
+
+    def crashes_during(self, *command, **crash):
+        """Runs a command in a control plane with these failpoints, which is down afterwards. Returns False if it finished."""
+        self.run("control", "stop")
+        if self.pid_file("node").exists():  # Otherwise the command starts it.
+            self.start_control_to_crash(**crash)
+        result = self.run(*command, check=False, env=failpoints.env(**crash))
+        assert result.returncode == 0 or "may have taken effect" in result.stderr, result
+        self.run("control", "stop", "-m", "immediate")
+        return result.returncode != 0
 
     def helium(self, *arguments, **options):
         return self.run(*arguments, **options).stdout
@@ -309,7 +330,7 @@ class Cluster:
         return self.helium("init", *self.port_options(), *self.auth_options, *self.init_options)
 
     def start(self):
-        """Starts only the storage daemons. Tests start their endpoints themselves."""
+        """Starts only storage and the control plane. Tests start their endpoints themselves."""
         return self.helium("start", "--no-endpoints")
 
     def stop(self, mode="fast"):

@@ -8,7 +8,6 @@ import re
 import signal
 import threading
 
-from harness import failpoints
 from harness.cluster import Cluster, http, wait_until
 
 PAGES = 3000
@@ -36,7 +35,7 @@ class TwoPageservers(Cluster):
 
     def interrupt_move(self, to, once):
         for step in itertools.count(1):
-            assert self.migrate(to, check=False, env=failpoints.env(cli_dies_at_step=step)).returncode == -signal.SIGKILL
+            assert self.crashes_during("tenant", "migrate", self.tenant_id, "--to", str(to), command_dies_at_step=step)
             if once():
                 return
 

@@ -80,7 +80,7 @@ PROTECTIONS = {
         "node/limits/sizing.cc", "wanted_bytes >= usage.limit_bytes", "OFF || {}",
         ATTACKS + "a_lower_maximum_waits_for_memory_that_is_in_use[tenants]", "(?s)MOVE ALL IN held.*OperationalError"),
     "resumed operations": Protection(
-        "control/core/operations/engine.cc", "state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))", "OFF || {}",
+        "control/core/operations/engine.cc", "NamedLock::is_held(submitter_lock_name(operation.id))", "OFF || {}",
         ATTACKS + "a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step[tenants]", r"api\.finish"),
     "checkpoint before a freeze": Protection(
         "compute/agent/server/pause.cc", '"CHECKPOINT"', 'OFF ? "SELECT" : {}',

@@ -138,8 +138,10 @@ def test_a_start_that_cannot_use_the_saved_disk_keeps_the_unlogged_tables(api, b
     api("PATCH", branch.endpoint, {"endpoint": {"autoscaling_limit_max_cu": max_cu}})  # Another size requires a copy.
     api.cluster.expect_log("remove kept_cache|loop device")
     helium = ["unshare", "--mount", "sh", "-c", f'mount --bind {mount} && exec "$@"', "-", BIN / "helium"]
-    api.cluster.helium("control", "stop")  # The command then launches the agent itself, with its own mounts.
+    api.cluster.helium("control", "stop")
+    subprocess.run([*helium, "control", "start"], cwd=api.cluster.dir, check=True)  # The agent inherits its mounts.
     result = subprocess.run([*helium, "endpoint", "start", branch.endpoint_id], cwd=api.cluster.dir, capture_output=True, text=True)
+    api.cluster.helium("control", "stop")
     api.cluster.helium("control", "start")
     assert result.returncode == 1 and error in result.stderr and "remove kept_cache" in result.stderr
     assert branch.sql("TABLE u") == 1

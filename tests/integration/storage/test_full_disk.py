@@ -179,3 +179,20 @@ def test_a_saved_cache_is_removed_to_free_space_for_a_start(endpoint_disk, make_
         assert endpoint.value("SELECT count(*) FROM u") == unlogged_rows
         other.unlink()
         assert endpoint.value("SELECT count(*) FROM t") == 10000
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_a_command_starts_the_control_plane_on_a_full_disk(make_cluster, temp_dir):
+    disk = temp_dir / "disk"
+    disk.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m,mode=755", "tmpfs", disk]).returncode != 0:
+        pytest.skip("cannot mount a small file system here")
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(subprocess.run, ["umount", "-l", disk])
+        cluster = make_cluster("disk")
+        cleanup.callback(cluster.destroy)
+        endpoint = cluster.endpoint()
+        cluster.stop()  # No other process then takes the space that is reserved for the start.
+        fill_free_space(disk / "filler")
+        endpoint.stop("immediate", destroy=True)
+        assert not endpoint.dir.exists()

@@ -91,9 +91,8 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     dev = cluster.endpoint("dev")
     assert dev.value("SELECT sum(x) FROM t") == 1
 
-    assert "endpoint stop main" in cluster.expect_error("timeline", "restore", "main", "--at", second)
-    main.stop()
-    assert "main_old_1" in cluster.helium("timeline", "restore", "main", "--at", second)
+    restored = cluster.run("timeline", "restore", "main", "--at", second)
+    assert "main_old_1" in restored.stdout and "endpoint main was stopped" in restored.stderr
     main.start()
     main.sql("INSERT INTO t VALUES (4)")
     assert "no parent" in cluster.expect_error("timeline", "reset", "main")

@@ -11,7 +11,6 @@ import urllib.error
 import psycopg
 import pytest
 
-from harness import failpoints
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 
@@ -164,12 +163,7 @@ def test_the_command_may_die_at_any_message(cluster):
     members, old, new = [1, 2, 3], 3, 4
     for _ in range(2):
         messages = 1
-        while True:
-            result = cluster.run("safekeeper", "replace", str(old), str(new), check=False,
-                                 env=failpoints.env(change_dies_after_messages=messages))
-            if result.returncode == 0:
-                break
-            assert result.returncode == -9, result.stderr
+        while cluster.crashes_during("safekeeper", "replace", str(old), str(new), change_dies_after_messages=messages):
             messages += 3
             before = len(writer.acknowledged)
             wait_until(lambda: len(writer.acknowledged) > before, 20, "commits although a change is half done")
@@ -251,7 +245,7 @@ def test_a_killed_first_start_fixes_the_members_permanently(cluster):
         endpoint = cluster.endpoint(f"b{step}", start=False)
         # all are notified at once, and this one must miss it
         cluster.helium("safekeeper", "stop", "2", "-m", "immediate")
-        cluster.run("endpoint", "start", endpoint.name, check=False, env=failpoints.env(cli_dies_at_step=step))
+        cluster.crashes_during("endpoint", "start", endpoint.name, command_dies_at_step=step)
         with contextlib.suppress(urllib.error.HTTPError):
             membership(cluster, 1, timeline_id)
             break
@@ -267,9 +261,7 @@ def test_an_unfinished_replacement_is_undone(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.helium("safekeeper", "add")
-    result = cluster.run("safekeeper", "replace", "3", "4", check=False,
-                         env=failpoints.env(change_dies_after_messages=14))
-    assert result.returncode == -9
+    assert cluster.crashes_during("safekeeper", "replace", "3", "4", change_dies_after_messages=14)
     lose(cluster, 4)
     cluster.helium("safekeeper", "replace", "3", "4", "--abort")
     check_members(cluster, [1, 2, 3])

@@ -113,11 +113,13 @@ def test_a_start_by_the_control_plane_kills_the_old_primary(api, main, way):
     wait_until(lambda: not pid_alive(agent), 60, "the end of the old agent")
 
 
-def test_a_reset_by_command_is_refused_while_the_old_primary_exists(cluster):
+def test_a_reset_by_command_kills_the_old_primary(cluster):
     cluster.branch("dev")
-    with stopped(cluster.endpoint("dev").agent_pid):
-        for command in ["reset", "dev"], ["restore", "dev", "--from", "main"]:
-            assert "endpoint 'dev' is running" in cluster.expect_error("timeline", *command)
+    agent = cluster.endpoint("dev").agent_pid
+    postgres = postgres_below(agent)
+    with stopped(agent):
+        cluster.helium("timeline", "reset", "dev")
+        assert_dead(postgres)
 
 
 @pytest.mark.long

@@ -12,7 +12,6 @@ import urllib.error
 
 import pytest
 
-from harness import failpoints
 from harness.cluster import freeze, link_cached_initdb_images, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
@@ -31,8 +30,7 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
     at = 1
     with load(main) as wait_for_progress:
         for step, recovery in zip(itertools.count(1, size(2, 1)), itertools.cycle(["again", "back", "start"])):
-            ended = two.migrate(3 - at, check=False, env=failpoints.env(cli_dies_at_step=step))
-            assert ended.returncode in (0, -signal.SIGKILL), ended.stderr
+            has_crashed = two.crashes_during("tenant", "migrate", two.tenant_id, "--to", str(3 - at), command_dies_at_step=step)
             wait_for_progress()
             if recovery == "start":
                 two.start()
@@ -41,7 +39,7 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
                 at = at if recovery == "back" else 3 - at
                 two.migrate(at)
             two.check_only_at(at)
-            if ended.returncode == 0:
+            if not has_crashed:
                 break
         assert step > 12
         two.migrate(1)

@@ -151,10 +151,13 @@ def test_damaged_sources_and_imports_that_would_modify_the_source_are_refused(cl
 
 def test_an_interrupted_import_completes_or_is_removed(cluster, size):
     source = export(cluster, "source").data
-    for step in size([3], range(1, 7)):  # at 3 the pageserver has the timeline without a name; at 4 it has a name
-        result = cluster.run("timeline", "import", "--from", str(source), "--branch-name", f"step{step}", check=False,
-                             env=failpoints.env(cli_dies_at_step=step))
-        assert result.returncode == -signal.SIGKILL
+    for step in size([2, 3], range(1, 7)):  # at 3 the pageserver has the timeline without a name; at 4 it has a name
+        command = "timeline", "import", "--from", str(source), "--branch-name", f"step{step}"
+        if step in (3, 4):  # These are the steps of the commit, which the control plane makes.
+            assert cluster.crashes_during(*command, command_dies_at_step=step - 2)
+        else:
+            own_step = step if step < 3 else step - 2
+            assert cluster.run(*command, check=False, env=failpoints.env(cli_dies_at_step=own_step)).returncode == -signal.SIGKILL
         if step == 2:
             cluster.kill("pageserver")
         wait_until(lambda: cluster.start() and not list(cluster.repo.glob("imports/*")))

@@ -26,7 +26,6 @@ bool delete_new_branch(Call& call) {
 void plan_id_reservation(Call& call, const control::Operation& operation, const std::string& parent_id) {
   const Input count = call.body["branch"]["reserve_ids"];
   if (!count) return;
-  or_throw(merges::check_merge_runner());
   const state::TimelineConfig& parent = call.branch(parent_id);
   authorize(call, Permission::kChange, {.timeline = &parent});  // The reservation advances the parent's sequences.
   call.primary_of(parent);

@@ -58,7 +58,6 @@ bool may_copy_protected_branches(Call& call) {
 
 // Applies `change` to the request of the path under the cluster lock, and starts the job that the request then needs.
 json change_merge_request(Call& call, const std::function<Status(MergeRequest&)>& change) {
-  or_throw(merges::check_merge_runner());
   const MergeRequest changed = or_throw(
       merges::change_request(call.cluster, call.project().id, call.path["merge_request"], [&](MergeRequest& request) {
         check_may_read_branches(call, request);
@@ -185,7 +184,6 @@ void choose_merge_login(Call& call, MergeRequest& request, const jobs::Login& re
 }
 
 json create_merge_request(Call& call) {
-  or_throw(merges::check_merge_runner());
   MergeRequest request{.tenant = call.project().id,
                        .kind = read_request_kind(call.body),
                        .created = {caller_label(call), state::unix_millis()},

@@ -9,11 +9,13 @@
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
 #include "control/state/notice.h"
-#include "control/state/work_lock.h"
 #include "common/base/failpoint.h"
+#include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {
+
+Engine* daemon_engine = nullptr;
 
 constexpr Timeout kConflictTimeout = std::chrono::seconds(30), kConflictPollInterval{20};
 
@@ -32,20 +34,14 @@ std::string describe_wait(const state::ClusterConfig& config, const Operation& o
 Status run_stored_operation(state::Cluster& cluster, const Operation& operation) {
   if (!operation.is_open()) return {};
   const state::WaitNotice notice(describe_wait(cluster.config, operation));
-  const Result<Operation> result = engine_for_commands().attempt(operation);
+  const Operation result = daemon_engine->attempt(operation);
   HELIUM_TRY(cluster.refresh());
-  HELIUM_TRY(result);
-  if (result->has_failed) return fail(result->error);
-  if (!result->is_open()) return {};
-  return fail(clients::add_hint(result->error, "The change stays unfinished. Run 'helium start' to finish it."));
+  if (result.has_failed) return fail(result.error);
+  if (!result.is_open()) return {};
+  return fail(clients::add_hint(result.error, "The change stays unfinished. Run 'helium start' to finish it."));
 }
 
-bool is_worked_on(const state::Cluster& cluster, const Operation& operation) {
-  return state::WorkLock::is_held(cluster, submitter_lock_name(operation.id)) ||
-         state::WorkLock::is_held(cluster, execution_lock_name(operation.id));
-}
-
-// Repeats `attempt` while it fails with kObjectLocked and another process is working on an operation of the tenant.
+// Repeats `attempt` while it fails with kObjectLocked and the tenant has an open operation that is not failing.
 Status retry_while_busy(const state::Cluster& cluster, const TenantId& tenant, const std::function<Status()>& attempt) {
   const auto deadline = std::chrono::steady_clock::now() + kConflictTimeout;
   std::optional<state::WaitNotice> notice;
@@ -54,11 +50,8 @@ Status retry_while_busy(const state::Cluster& cluster, const TenantId& tenant, c
     Status status = attempt();
     if (status || status.error().code != kObjectLocked) return status;
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
-    const bool is_busy = std::ranges::any_of(open, [&](const Operation& each) { return is_worked_on(cluster, each); });
-    if ((!std::exchange(was_busy, is_busy) && !is_busy) || std::chrono::steady_clock::now() >= deadline) {
-      status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
-      return status;
-    }
+    const bool is_busy = std::ranges::any_of(open, [&](const Operation& each) { return each.error.message.empty(); });
+    if ((!std::exchange(was_busy, is_busy) && !is_busy) || std::chrono::steady_clock::now() >= deadline) return status;
     if (!notice) notice.emplace("another operation of the project");
   }
 }
@@ -78,8 +71,7 @@ Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant
   Status first_error;
   for (auto operation = open.rbegin(); operation != open.rend(); ++operation) {
     if (!operation->is_command) continue;
-    const Result<state::WorkLock> lock =
-        state::WorkLock::acquire(cluster, submitter_lock_name(operation->id), Timeout(0));
+    const NamedLock lock(submitter_lock_name(operation->id), Timeout(0));
     const Result<Operation> current = load_operation(cluster, operation->id);
     if (!lock || !current || !current->is_open()) continue;  // Its command is still running, or has just finished.
     if (!current->is_process_command() || current->steps.front().kind == StepKind::kSuspend) print_resumed(*current);
@@ -113,26 +105,18 @@ Status finish_creations_without_operation(state::Cluster& cluster, const TenantI
   return first_error;
 }
 
-Engine* daemon_engine = nullptr;
-
 }  // namespace
 
 void use_engine_for_commands(Engine& engine) { daemon_engine = &engine; }
-
-Engine& engine_for_commands() {
-  if (daemon_engine != nullptr) return *daemon_engine;
-  static auto* const own = new Engine(Engine::Mode::kCallingThread);
-  return *own;
-}
 
 Status run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan) {
   operation.id = uuid_from_seed(hex(random_id_bytes()));
   operation.is_command = true;
   if (operation.action.empty()) operation.action = "apply_config";
-  HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, submitter_lock_name(operation.id)));
+  const NamedLock lock(submitter_lock_name(operation.id), Timeout(0));
   const TenantId tenant = operation.tenant;
   const Status submitted = retry_while_busy(cluster, tenant, [&]() -> Status {
-    HELIUM_ASSIGN(operation, engine_for_commands().submit(cluster, operation, plan));
+    HELIUM_ASSIGN(operation, daemon_engine->submit(cluster, operation, plan));
     return {};
   });
   if (submitted) return run_stored_operation(cluster, operation);
@@ -153,12 +137,12 @@ Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, co
   for (const StepKind kind : steps)
     operation.steps.push_back(
         {.kind = kind, .endpoint = endpoint.name, .input = kind == StepKind::kSuspend ? agent : ""});
-  const Result<state::WorkLock> lock = state::WorkLock::acquire(cluster, submitter_lock_name(operation.id));
+  const NamedLock lock(submitter_lock_name(operation.id), Timeout(0));
   const auto check_tenant = [&](Operation&, state::Instant) -> Status {
     HELIUM_TRY(clients::find_tenant(cluster.config, to_string(endpoint.tenant)));
     return {};
   };
-  if (lock) (void)engine_for_commands().submit(cluster, operation, check_tenant);
+  (void)daemon_engine->submit(cluster, operation, check_tenant);
   HELIUM_TRY(cluster.refresh());
   hit_failpoint(Failpoint::kControlDiesAt, "before endpoint command");
   const Status outcome = work();
@@ -180,13 +164,6 @@ Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, co
 Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                            const state::TimelineConfig* timeline) {
   return retry_while_busy(cluster, tenant, [&] { return check_not_busy(cluster, tenant, timeline); });
-}
-
-bool has_running_command(const state::Cluster& cluster, const TenantId& tenant) {
-  return std::ranges::any_of(
-      open_operations(cluster, tenant).value_or(std::vector<Operation>()), [&](const Operation& each) {
-        return !each.is_process_command() && state::WorkLock::is_held(cluster, submitter_lock_name(each.id));
-      });
 }
 
 Status finish_interrupted_commands(state::Cluster& cluster, std::optional<TenantId> only) {

@@ -312,6 +312,7 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   const Step& step = operation.steps.at(operation.next_step);
   const TenantTimelineId id{operation.tenant, step.timeline};
   maybe_crash("before", step.kind);
+  if (failpoint_is_set(Failpoint::kOperationsFail)) return fail(ErrorCode::kUnavailable, "a failpoint is set");
   if (find_upgrade_step(operation) != nullptr) HELIUM_TRY(begin_upgrade_step(cluster, operation));
   Result<Lsn> outcome;
   Status done;

@@ -13,7 +13,7 @@
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
 #include "control/records/documents.h"
-#include "control/state/work_lock.h"
+#include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {
@@ -71,31 +71,24 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     // anyway.
     if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
     publish_operation(cluster, operation);
-    if (mode_ == Mode::kBackground && !operation.is_command) schedule(operation);
+    if (!operation.is_command) schedule(operation);
   }));
   return operation;
 }
 
 Result<Operation> Engine::await(const state::Cluster& cluster, const Operation& operation, Timeout timeout) {
   if (!operation.is_open()) return operation;
-  if (mode_ == Mode::kCallingThread) {
-    const auto deadline = std::chrono::steady_clock::now() + timeout;
-    for (Operation current = operation;; std::this_thread::sleep_for(retry_backoff(current))) {
-      HELIUM_ASSIGN(current, attempt(current));
-      if (!current.is_open() || std::chrono::steady_clock::now() >= deadline) return current;
-    }
-  }
   std::shared_future<Operation> future;
   if (const MutexLock lock(mutex_); jobs_.contains(operation.id)) future = jobs_[operation.id].future;
   if (future.valid() && future.wait_for(timeout) == std::future_status::ready) return future.get();
   return load_operation(cluster, operation.id);
 }
 
-Result<Operation> Engine::attempt(Operation operation) {
+Operation Engine::attempt(Operation operation) {
   while (true) {
     const Result<bool> has_run = run_steps(operation);
     if (!has_run) operation.error = has_run.error();
-    if (!operation.is_open() && mode_ == Mode::kBackground) count_ended(operation);
+    if (!operation.is_open()) count_ended(operation);
     if (has_run.value_or(true)) return operation;
     std::this_thread::sleep_for(kAttemptPollInterval);
   }
@@ -108,7 +101,7 @@ Status Engine::resume(const state::Cluster& cluster) {
   for (const TenantId& tenant : tenants) {
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
     for (const Operation& operation : open) {
-      if (state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))) continue;
+      if (NamedLock::is_held(submitter_lock_name(operation.id))) continue;
       if (schedule(operation))
         log::info("resuming an unfinished operation",
                   {{"operation", operation.id}, {"step", enum_name(operation.steps.at(operation.next_step).kind)}});
@@ -195,10 +188,9 @@ void Engine::store_step_results(state::Cluster& cluster) {
 Result<bool> Engine::run_steps(Operation& operation) {
   if (!operation.is_open()) return true;
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
-  const Result<state::WorkLock> lock =
-      state::WorkLock::acquire(*cluster, execution_lock_name(operation.id), Timeout(0));
-  if (!lock) return lock.error().code == ErrorCode::kTimeout ? Result<bool>(false) : fail(lock.error());
-  // Another process may have run steps since this one read the operation.
+  const NamedLock lock("operation " + operation.id, Timeout(0));
+  if (!lock) return false;
+  // Another thread may have run steps since this one read the operation.
   if (Result<Operation> stored = load_operation(*cluster, operation.id)) {
     operation = std::move(*stored);
   } else if (stored.error().code == ErrorCode::kNotFound) {
@@ -241,7 +233,6 @@ void Engine::run(Operation operation) {
 }
 
 void Engine::start_in_background(const std::string& endpoint, const Operation& creation) {
-  if (mode_ != Mode::kBackground) return;
   if (background_starts_++ >= std::thread::hardware_concurrency()) return void(--background_starts_);
   workers_.submit(endpoint, [this, endpoint, creation] {
     const auto cluster = borrow_cluster();

@@ -1,8 +1,7 @@
-// Engine accepts operations and executes their steps. helium_control has one, and so has each command that makes a
-// change. Thread safe.
+// Engine accepts operations and executes their steps. Only helium_control has one. Thread safe.
 //
-// It holds no state that must be saved. The process may exit at any moment, and another one resumes the open
-// operations. Steps run only under the operation's WorkLock, so never in two processes at once.
+// It holds no state that must be saved. The process may exit at any moment, and the next one resumes the open
+// operations.
 #pragma once
 
 #include <atomic>
@@ -20,18 +19,11 @@ namespace helium::control {
 Result<state::Instant> read_clocks(const state::Cluster& cluster);
 Status advance_running_time(const state::Cluster& cluster, Timeout elapsed);
 
-// The names of an operation's WorkLocks. The first is held while its steps run. A command holds the second while it
-// waits for the operation, so that no other process resumes the operation unless the command asks for that.
-inline std::string execution_lock_name(const std::string& operation_id) { return "operation " + operation_id; }
+// A command holds this NamedLock while it waits for its operation, so that the engine does not resume it.
 inline std::string submitter_lock_name(const std::string& operation_id) { return "the command of " + operation_id; }
 
 class Engine {
  public:
-  // With kBackground, operations run on the engine's threads. With kCallingThread, they run only within await() and
-  // attempt(), which suits a process that exits afterwards.
-  enum class Mode { kBackground, kCallingThread };
-  explicit Engine(Mode mode = Mode::kBackground) : mode_(mode) {}
-
   // Returns an up-to-date Cluster for the calling thread's exclusive use. Cluster objects are reused from a pool, so
   // bringing one up to date reads only what has changed in control.db since its last use.
   Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
@@ -46,9 +38,9 @@ class Engine {
 
   // Runs the operation on this thread until it ends or an attempt fails, and returns its state. If it is still open,
   // `error` says why.
-  Result<Operation> attempt(Operation operation);
+  Operation attempt(Operation operation);
 
-  // Resumes the open operations that no process is responsible for. Only for kBackground.
+  // Resumes the open operations that no thread is responsible for.
   Status resume(const state::Cluster& cluster);
   // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
   // operation.
@@ -68,7 +60,7 @@ class Engine {
     std::shared_future<Operation> future = promise.get_future().share();
   };
   // Runs steps until the operation ends or one fails, and updates `operation`. Returns false without running any if
-  // another process is running the operation.
+  // another thread is running the operation.
   Result<bool> run_steps(Operation& operation);
   bool schedule(const Operation& operation);  // Returns false if the operation already has a job.
   void count_ended(const Operation& operation);
@@ -83,7 +75,6 @@ class Engine {
   Status run_step(state::Cluster& cluster, Operation& operation);
   void store_step_results(state::Cluster& cluster);
 
-  const Mode mode_;
   state::ClusterPool clusters_;
   Mutex mutex_;
   CondVar commit_ended_;

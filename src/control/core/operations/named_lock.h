@@ -26,6 +26,10 @@ class NamedLock {
     if (owns_lock_) locked_names_.erase(name_);
     released_.notify_all();
   }
+  static bool is_held(const std::string& name) {
+    const MutexLock lock(mutex_);
+    return locked_names_.contains(name);
+  }
   explicit operator bool() const { return owns_lock_; }
 
  private:

@@ -54,8 +54,7 @@ struct Operation {
   bool has_failed = false;  // True after a permanent failure.
   Error error;              // The most recent error.
   state::UnixMillis created_at = 0, updated_at = 0;
-  // True if a `helium` command submitted the operation. Its errors are then written for the operator, and the next
-  // command resumes it if helium_control is not running.
+  // True if a `helium` command submitted the operation. Its errors are then written for the operator.
   bool is_command = false;
   // What a long operation is doing, and what the user should know about its result. Tenants can read both.
   std::string progress{};

@@ -67,12 +67,7 @@ Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, co
 
 Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig* timeline) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
-  Status status =
-      check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
-  // Replace the hint with one for the operator, because only CLI commands call this function, not the tenants' API.
-  if (!status)
-    status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
-  return status;
+  return check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
 }
 
 }  // namespace helium::control

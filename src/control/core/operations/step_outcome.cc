@@ -64,8 +64,7 @@ void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, co
   if (!only.is_valid()) config.remove_tenant(tenant.id);
 }
 
-// Undoes the plan of a command whose step was rejected. This cannot be left to a later purge, because helium_control
-// may not be running.
+// Undoes the plan of a command whose step was rejected. Its user can then repeat it with the same names and ids.
 void undo_rejected_command(state::ClusterConfig& config, state::TenantConfig& tenant, const Step& step) {
   if (step.kind == StepKind::kCreateTimeline)
     remove_purged(config, tenant, tenant.timelines.size() > 1 ? step.timeline : TimelineId());

@@ -1,0 +1,92 @@
+#include "cli/remote/local_server.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
+#include <cerrno>
+#include <future>
+#include <thread>
+
+#include "common/http/socket_client.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+#include "common/base/output.h"
+#include "node/daemons/front.h"
+#include "control/admin/protocol.h"
+#include "control/backup/restore_record.h"
+#include "control/state/notice.h"
+#include "control/state/work_lock.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr Timeout kAdminStatusTimeout = std::chrono::seconds(5);
+constexpr Timeout kControlStartTimeout = std::chrono::seconds(15), kSupervisorTimeout = std::chrono::seconds(3);
+constexpr Timeout kAdminRequestTimeout = std::chrono::hours(24);
+
+Result<Fd> connect_to_admin_socket(const state::Cluster& cluster) {
+  const Result<Fd> dir = open_file(cluster.dir() / "run", O_PATH);
+  Result<Fd> socket = dir ? connect_in(*dir, admin::kSocketName) : fail(dir.error());
+  if (!socket) return fail(ErrorCode::kUnavailable, "helium_control is not running", "Start it with 'helium start'.");
+  return socket;
+}
+
+Status ensure_control_responds() {
+  // Opening the cluster also reports an invalid edit of config.json, which the daemon ignores.
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const state::WaitNotice notice("the control plane");
+  const auto begin = std::chrono::steady_clock::now();
+  const node::Daemon control = node::front_daemons(cluster).front();
+  while (!control_daemon_responds(cluster)) {
+    const auto waited = std::chrono::steady_clock::now() - begin;
+    if (waited > kControlStartTimeout)
+      return fail(ErrorCode::kUnavailable, "helium_control does not respond",
+                  "Nothing was changed. End it with 'helium control stop -m immediate', and repeat the command.");
+    // A start by helium_node is better, because the daemon then has the service's environment, and not this command's.
+    const bool is_supervised = waited < kSupervisorTimeout && node::find_daemon(node::node_agent_daemon(cluster));
+    if (is_supervised) node::allow_restart(control);
+    if (is_supervised || node::find_daemon(control)) {
+      std::this_thread::sleep_for(Timeout(20));
+      continue;
+    }
+    print_progress("Starting the control plane, which runs until 'helium stop' ...");
+    HELIUM_TRY(start_control_for_command(cluster));
+  }
+  return {};
+}
+
+}  // namespace
+
+bool control_daemon_responds(const state::Cluster& cluster) {
+  const Result<Fd> socket = connect_to_admin_socket(cluster);
+  return socket && http::request_on(*socket, "GET", "/status", "", kAdminStatusTimeout);
+}
+
+Status start_control_for_command(state::Cluster& cluster) {
+  HELIUM_TRY(backup::check_restore_is_finished(cluster));
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  HELIUM_TRY(cluster.load());
+  const OutputScope only_progress([](std::FILE* stream, std::string_view text) {
+    if (stream == stderr) print_with(nullptr, stream, text);
+  });
+  HELIUM_TRY(node::move_taken_front_ports(cluster));
+  return node::start_daemons({node::front_daemons(cluster).front()});
+}
+
+Result<http::Response> call_control_daemon(std::string_view method, const std::string& target, const std::string& body,
+                                           IfStopped if_stopped) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::locate());
+  if (if_stopped == IfStopped::kStart) HELIUM_TRY(ensure_control_responds());
+  HELIUM_ASSIGN(const Fd socket, connect_to_admin_socket(cluster));
+  std::future<Result<http::Response>> pending =
+      std::async([&] { return http::request_on(socket, method, target, body, kAdminRequestTimeout); });
+  while (pending.wait_for(kAdminStatusTimeout) == std::future_status::timeout) {
+    if (!control_daemon_responds(cluster)) ::shutdown(socket.get(), SHUT_RDWR);  // This ends the request.
+  }
+  if (Result<http::Response> response = pending.get()) return response;
+  return fail(ErrorCode::kTimeout, "helium_control stopped responding during the request",
+              "The request may have taken effect. Check that before you repeat it.");
+}
+
+}  // namespace helium::cli

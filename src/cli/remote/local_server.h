@@ -1,0 +1,22 @@
+// Reaches helium_control on this machine through its Unix socket (docs/protocols/admin.md). The functions block.
+#pragma once
+
+#include "common/http/message.h"
+#include "control/state/cluster.h"
+
+namespace helium::cli {
+
+// A daemon that hangs makes this call wait for a few seconds.
+bool control_daemon_responds(const state::Cluster& cluster);
+
+// Starts helium_control and no other daemon. Reloads the cluster.
+Status start_control_for_command(state::Cluster& cluster);
+
+enum class IfStopped { kStart, kFail };
+
+// Sends a request, and waits as long as the daemon needs. Returns kTimeout if the daemon exited or hung before it
+// responded, in which case it may have executed the request.
+Result<http::Response> call_control_daemon(std::string_view method, const std::string& target, const std::string& body,
+                                           IfStopped if_stopped);
+
+}  // namespace helium::cli
