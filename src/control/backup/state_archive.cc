@@ -100,15 +100,16 @@ Result<state::Revision> StateWriter::upload(ObjectStore& store, const ClusterKey
       is_in_store && incarnation <= full_->name.incarnation && revision > newest_->revision &&
       now - full_->time < kFullUploadIntervalMs &&
       (newest_->name.is_full || newest_->text_size <= std::max(kSmallDiffSize, full_->text_size / kDiffFractionOfFull));
-  HELIUM_ASSIGN(state::RecordChanges changes, records.changes_since(may_use_diff ? full_->revision : 0));
+  StateObjectEncoder encoder;
+  HELIUM_ASSIGN(const state::RecordChanges changes,
+                state::stream_changes(records, may_use_diff ? full_->revision : 0,
+                                      [&](std::string_view text) { encoder.add(text); }));
   const StateObjectName last = names.empty() ? StateObjectName() : names.back();
   const StateObjectName name{std::max(incarnation, last.incarnation), last.sequence + 1, changes.is_complete};
-  const StateObject object{name.is_full ? 0 : full_->name.sequence, now, state::encode_changes(changes)};
-  changes.written.clear();  // The compression can use that memory.
-  HELIUM_ASSIGN(const Bytes bytes, encode_state_object(key, name, object));
+  HELIUM_ASSIGN(const Bytes bytes, encoder.finish(key, name, name.is_full ? 0 : full_->name.sequence, now));
   newest_.reset();  // The outcome of a failed put is unknown, so the next upload is a full one.
   HELIUM_TRY(store.put(state_object_key(key.cluster_id, name), bytes, PutMode::kIfAbsent));
-  newest_ = {name, changes.revision, now, object.text.size()};
+  newest_ = {name, changes.revision, now, encoder.text_size()};
   if (name.is_full) full_ = newest_;
   names.push_back(name);
   remove_old_objects(store, key.cluster_id, names);

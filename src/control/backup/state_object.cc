@@ -67,22 +67,44 @@ std::optional<StateObjectName> parse_state_object_name(std::string_view text) {
 }
 
 Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& name, const StateObject& object) {
-  if (object.text.size() > kTextSizeMax)
-    return fail(ErrorCode::kInvalid, "the control plane's state is larger than 1 GiB");
+  StateObjectEncoder encoder;
+  encoder.add(object.text);
+  return encoder.finish(key, name, object.base_sequence, object.time);
+}
+
+StateObjectEncoder::StateObjectEncoder() : context_(ZSTD_createCCtx(), ZSTD_freeCCtx) {
+  CHECK(context_ != nullptr);
+  ZSTD_CCtx_setParameter(context_.get(), ZSTD_c_compressionLevel, kCompressionLevel);
+}
+
+void StateObjectEncoder::compress(std::string_view text, bool is_last) {
+  text_size_ += text.size();
+  ZSTD_inBuffer in{text.data(), text.size(), 0};
+  while (error_ == nullptr) {
+    std::byte buffer[4096];
+    ZSTD_outBuffer out{buffer, sizeof buffer, 0};
+    const size_t remaining = ZSTD_compressStream2(context_.get(), &out, &in, is_last ? ZSTD_e_end : ZSTD_e_continue);
+    if (ZSTD_isError(remaining)) error_ = ZSTD_getErrorName(remaining);
+    compressed_.insert(compressed_.end(), buffer, buffer + out.pos);
+    if (is_last ? remaining == 0 : in.pos == in.size) return;
+  }
+}
+
+Result<Bytes> StateObjectEncoder::finish(const ClusterKey& key, const StateObjectName& name, uint64_t base_sequence,
+                                         state::UnixMillis time) {
+  compress("", /*is_last=*/true);
+  if (error_ != nullptr) return fail(ErrorCode::kInternal, fmt::format("could not compress the state: {}", error_));
+  if (text_size_ > kTextSizeMax) return fail(ErrorCode::kInvalid, "the control plane's state is larger than 1 GiB");
   ByteWriter header;
   header.raw(as_bytes(kStateMagic));
   header.u32(kStateObjectVersion);
-  header.u64(object.base_sequence);
-  header.u64(static_cast<uint64_t>(object.time));
-  header.u64(object.text.size());
+  header.u64(base_sequence);
+  header.u64(static_cast<uint64_t>(time));
+  header.u64(text_size_);
   header.raw(auth::random_bytes(kNonceSize));
   Bytes bytes = header.take();
-  bytes.resize(kHeaderSize + ZSTD_compressBound(object.text.size()));
-  const size_t size = ZSTD_compress(bytes.data() + kHeaderSize, bytes.size() - kHeaderSize, object.text.data(),
-                                    object.text.size(), kCompressionLevel);
-  if (ZSTD_isError(size))
-    return fail(ErrorCode::kInternal, fmt::format("could not compress the state: {}", ZSTD_getErrorName(size)));
-  bytes.resize(kHeaderSize + size + kTagSize + kCrcSize);
+  bytes.insert(bytes.end(), compressed_.begin(), compressed_.end());
+  bytes.resize(bytes.size() + kTagSize + kCrcSize);
   const MutableByteView checked = MutableByteView(bytes).first(bytes.size() - kCrcSize);
   if (!apply_cipher(Direction::kEncrypt, key, name, checked))
     return fail(ErrorCode::kInternal, "could not encrypt the state with OpenSSL");

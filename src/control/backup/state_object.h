@@ -16,6 +16,7 @@
 
 #include <compare>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -23,6 +24,8 @@
 #include "common/base/bytes.h"
 #include "control/backup/cluster_key.h"
 #include "control/state/project.h"
+
+struct ZSTD_CCtx_s;
 
 namespace helium::backup {
 
@@ -52,5 +55,25 @@ Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& 
 // Returns kCorrupt for damaged bytes, kUnsupportedVersion for a later format, and kInvalid if the object was written
 // with another key or under another name.
 Result<StateObject> decode_state_object(const ClusterKey& key, const StateObjectName& name, ByteView bytes);
+
+// Does the work of encode_state_object() for a text that comes in pieces, and holds only its compressed form. Not
+// thread safe.
+class StateObjectEncoder {
+ public:
+  StateObjectEncoder();
+  void add(std::string_view text) { compress(text, /*is_last=*/false); }
+  size_t text_size() const { return text_size_; }
+  // Call it once.
+  Result<Bytes> finish(const ClusterKey& key, const StateObjectName& name, uint64_t base_sequence,
+                       state::UnixMillis time);
+
+ private:
+  void compress(std::string_view text, bool is_last);
+
+  const std::shared_ptr<ZSTD_CCtx_s> context_;
+  Bytes compressed_;
+  size_t text_size_ = 0;
+  const char* error_ = nullptr;
+};
 
 }  // namespace helium::backup

@@ -10,6 +10,7 @@
 #include "common/base/crc32c.h"
 #include "common/base/testing/source_dir.h"
 #include "common/io/durable_file.h"
+#include "common/auth/random.h"
 
 namespace helium::backup {
 namespace {
@@ -20,6 +21,18 @@ constexpr StateObjectName kExampleName{.incarnation = 2, .sequence = 0x1b, .is_f
 
 ClusterKey example_key() { return parse_cluster_key(kExampleKeyText).value(); }
 StateObject example_object() { return {.base_sequence = 0x19, .time = 1'800'000'000'000, .text = R"({"secret":1})"}; }
+
+TEST(StateObjectEncoder, JoinsPiecesThatAreLargerThanItsBuffer) {
+  StateObjectEncoder encoder;
+  StateObject object;
+  for (const size_t size : {0, 1, 300'000, 7, 200'000}) {
+    const Bytes piece = auth::random_bytes(size);
+    encoder.add(as_text(piece));
+    object.text += as_text(piece);
+  }
+  const Bytes bytes = encoder.finish(example_key(), kExampleName, 0, 0).value();
+  EXPECT_TRUE(decode_state_object(example_key(), kExampleName, bytes).value() == object);
+}
 
 TEST(ClusterKey, TextRoundTripsAndMayHaveWhiteSpace) {
   EXPECT_EQ(example_key().cluster_id, "00112233445566778899aabbccddeeff");

@@ -14,6 +14,20 @@ namespace {
 
 constexpr int kChangesFormatVersion = 1;
 
+std::string compact_text(const nlohmann::json& value) {
+  return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+}
+
+// Returns the text before the first written document. A JSON value of a whole state would take several times its size.
+std::string encode_head(const RecordChanges& changes) {
+  nlohmann::json head = RecordChanges{changes.revision, changes.is_complete, changes.last_number, changes.removed};
+  head["format_version"] = kChangesFormatVersion;
+  std::string text = compact_text(head);
+  CHECK(text.ends_with(R"("written":[]})"));
+  text.resize(text.size() - 2);
+  return text;
+}
+
 }  // namespace
 
 std::string Document::key() const {
@@ -22,17 +36,22 @@ std::string Document::key() const {
 }
 
 std::string encode_changes(const RecordChanges& changes) {
-  const auto dump = [](const nlohmann::json& value) {
-    return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-  };
-  nlohmann::json head = RecordChanges{changes.revision, changes.is_complete, changes.last_number, changes.removed};
-  head["format_version"] = kChangesFormatVersion;
-  // The documents are converted one by one. A JSON value of a whole state would take several times its size.
-  std::string text = dump(head);
-  CHECK(text.ends_with(R"("written":[]})"));
-  text.resize(text.size() - 2);
-  for (const Document& document : changes.written) text.append(text.back() == '[' ? "" : ",").append(dump(document));
+  std::string text = encode_head(changes);
+  for (const Document& document : changes.written)
+    text.append(text.back() == '[' ? "" : ",").append(compact_text(document));
   return std::move(text) + "]}";
+}
+
+Result<RecordChanges> stream_changes(RecordStore& store, Revision since,
+                                     const std::function<void(std::string_view)>& write) {
+  bool has_head = false;
+  const auto write_document = [&](const RecordChanges& head, const Document& document) {
+    write(std::exchange(has_head, true) ? "," : encode_head(head));
+    write(compact_text(document));
+  };
+  HELIUM_ASSIGN(RecordChanges changes, store.changes_since(since, {}, write_document));
+  write(has_head ? "]}" : encode_changes(changes));
+  return changes;
 }
 
 Result<RecordChanges> decode_changes(std::string_view text) {

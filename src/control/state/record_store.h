@@ -7,6 +7,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <limits>
 #include <optional>
 #include <string>
@@ -63,7 +64,11 @@ class RecordStore {
 
   // Returns the changes after revision `since`, limited to `kinds` unless that is empty. Returns everything if `since`
   // is 0, or if the store no longer knows the removals since then.
-  virtual Result<RecordChanges> changes_since(Revision since, const std::vector<std::string>& kinds = {}) = 0;
+  // If `on_written` is set, it gets the written documents one by one, with the other fields of the result, and
+  // `written` stays empty. It must not use the store.
+  using OnWritten = std::function<void(const RecordChanges&, const Document&)>;
+  virtual Result<RecordChanges> changes_since(Revision since, const std::vector<std::string>& kinds = {},
+                                              const OnWritten& on_written = {}) = 0;
   // Waits until the revision differs from `since` or the timeout has passed, and returns the revision.
   virtual Result<Revision> watch(Revision since, std::chrono::milliseconds timeout) = 0;
   // Applies `writes` in order, atomically and durably, and returns the new revision. If `expected` is set and
@@ -81,5 +86,10 @@ class RecordStore {
 // kUnsupportedVersion.
 std::string encode_changes(const RecordChanges& changes);
 Result<RecordChanges> decode_changes(std::string_view text);
+
+// Passes encode_changes(store.changes_since(since)) to `write` in pieces, and holds only one document in memory.
+// Returns the changes without `written`.
+Result<RecordChanges> stream_changes(RecordStore& store, Revision since,
+                                     const std::function<void(std::string_view)>& write);
 
 }  // namespace helium::state

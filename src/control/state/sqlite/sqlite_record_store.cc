@@ -35,6 +35,13 @@ std::unexpected<Error> etcd_lacks_commits(Revision revision) {
               "This node's etcd member has lost data. Remove the node, and let it join again with an empty directory.");
 }
 
+Document document_in(SqlRow& row) {
+  Document document{.number = row.number()};
+  for (std::string* text : {&document.kind, &document.id, &document.owner, &document.body}) *text = row.text();
+  for (const auto label : std::views::split(row.text(), ' ')) document.labels.emplace_back(label.begin(), label.end());
+  return document;
+}
+
 }  // namespace
 
 Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_create) {
@@ -89,15 +96,11 @@ Status SqliteRecordStore::create_tables() {
 
 Status SqliteRecordStore::read_documents(const std::string& sql, const std::vector<SqlValue>& values,
                                          std::vector<Document>& found) {
-  return db_.run(sql, values, [&](SqlRow row) {
-    Document& document = found.emplace_back(Document{.number = row.number()});
-    for (std::string* text : {&document.kind, &document.id, &document.owner, &document.body}) *text = row.text();
-    for (const auto label : std::views::split(row.text(), ' '))
-      document.labels.emplace_back(label.begin(), label.end());
-  });
+  return db_.run(sql, values, [&](SqlRow row) { found.push_back(document_in(row)); });
 }
 
-Result<RecordChanges> SqliteRecordStore::read_changes(Revision since, const std::vector<std::string>& kinds) {
+Result<RecordChanges> SqliteRecordStore::read_changes(Revision since, const std::vector<std::string>& kinds,
+                                                      const OnWritten& on_written) {
   RecordChanges changes;
   HELIUM_TRY(db_.run("SELECT newest, oldest, (SELECT seq FROM sqlite_sequence) FROM revisions", {}, [&](SqlRow row) {
     changes.revision = row.number();
@@ -107,27 +110,28 @@ Result<RecordChanges> SqliteRecordStore::read_changes(Revision since, const std:
   if (!changes.is_complete && since == changes.revision) return changes;
   std::vector<SqlValue> values;
   const std::string of_kinds = kind_condition(kinds, values);
-  if (changes.is_complete) {
-    HELIUM_TRY(read_documents(fmt::format("{} WHERE {}", kDocumentColumns, of_kinds), values, changes.written));
-  } else {
+  std::string sql = fmt::format("{} WHERE {}", kDocumentColumns, of_kinds);
+  if (!changes.is_complete) {
     values.emplace_back(since);
     HELIUM_TRY(read_documents(
         fmt::format("SELECT 0, kind, id, owner, '', '' FROM removals WHERE ({} OR kind = '') AND revision > ?",
                     of_kinds),
         values, changes.removed));
-    HELIUM_TRY(read_documents(
-        fmt::format("{} INDEXED BY documents_by_revision WHERE {} AND revision > ?", kDocumentColumns, of_kinds),
-        values, changes.written));
+    sql = fmt::format("{} INDEXED BY documents_by_revision WHERE {} AND revision > ?", kDocumentColumns, of_kinds);
   }
+  HELIUM_TRY(on_written
+                 ? db_.run(sql + " ORDER BY number", values, [&](SqlRow row) { on_written(changes, document_in(row)); })
+                 : read_documents(sql, values, changes.written));
   std::ranges::sort(changes.written, {}, &Document::number);
   return changes;
 }
 
-Result<RecordChanges> SqliteRecordStore::changes_since(Revision since, const std::vector<std::string>& kinds) {
+Result<RecordChanges> SqliteRecordStore::changes_since(Revision since, const std::vector<std::string>& kinds,
+                                                       const OnWritten& on_written) {
   const MutexLock lock(mutex_);
   RecordChanges changes;
   HELIUM_TRY(db_.transaction(false, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
-    HELIUM_ASSIGN(changes, read_changes(since, kinds));
+    HELIUM_ASSIGN(changes, read_changes(since, kinds, on_written));
     return {};
   }));
   return changes;

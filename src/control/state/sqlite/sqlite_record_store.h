@@ -25,7 +25,8 @@ class SqliteRecordStore final : public RecordStore {
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const;
 
-  Result<RecordChanges> changes_since(Revision since, const std::vector<std::string>& kinds = {}) override;
+  Result<RecordChanges> changes_since(Revision since, const std::vector<std::string>& kinds = {},
+                                      const OnWritten& on_written = {}) override;
   Result<Revision> watch(Revision since, std::chrono::milliseconds timeout) override;
   Result<Revision> commit(std::optional<Revision> expected, const std::vector<Document>& writes,
                           const std::vector<std::string>& kinds = {}) override;
@@ -47,7 +48,8 @@ class SqliteRecordStore final : public RecordStore {
   Result<Revision> try_commit(std::optional<Revision> expected, const std::vector<Document>& writes,
                               const std::vector<std::string>& kinds, bool& is_behind);
   Status create_tables() REQUIRES(mutex_);
-  Result<RecordChanges> read_changes(Revision since, const std::vector<std::string>& kinds) REQUIRES(mutex_);
+  Result<RecordChanges> read_changes(Revision since, const std::vector<std::string>& kinds,
+                                     const OnWritten& on_written = {}) REQUIRES(mutex_);
   Status read_documents(const std::string& sql, const std::vector<SqlValue>& values, std::vector<Document>& found)
       REQUIRES(mutex_);
   // Writes or removes a document. A new one gets the next number if `number` is 0.
