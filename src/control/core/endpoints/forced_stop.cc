@@ -54,10 +54,11 @@ Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint
 
 Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   for (const Endpoint& endpoint : endpoints) (void)save_observed_catalog(cluster, endpoint);
-  HELIUM_TRY(force_stop_computes(cluster, endpoints));
+  // destroy_endpoint() forbids wakes. Unlike a stop, it can do that on a full disk.
+  HELIUM_TRY(force_stop_computes(cluster, endpoints, NodeMayWake::kYes));
   for (const Endpoint& endpoint : endpoints) {
     HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
-    HELIUM_TRY(force_stop_computes(cluster, {endpoint}));  // A client may have woken it again.
+    HELIUM_TRY(force_stop_computes(cluster, {endpoint}, NodeMayWake::kYes));  // A client may have woken it again.
     HELIUM_TRY(destroy_endpoint(cluster, endpoint));
   }
   return {};
