@@ -118,7 +118,7 @@ Status StateStore::apply_to_cache(const std::vector<Document>& documents, bool a
       pageserver_uses_[tenant->moving_to.value_or(tenant->pageserver)] += step;
     };
     if (!are_new) count_uses(-1);
-    HELIUM_TRY(apply_document(document, stored_, are_new));
+    HELIUM_TRY(apply_document(document, stored_, are_new || is_new_timeline(document)));
     count_uses(1);
   }
   return {};
@@ -145,6 +145,7 @@ void StateStore::share_cache_of(StateStore& source) {
   source.stored_.tenants.share();
   stored_ = ClusterConfig(source.stored_);
   revision_ = source.revision_;
+  last_number_ = source.last_number_;
   pageserver_uses_ = source.pageserver_uses_;
 }
 
@@ -159,9 +160,10 @@ Status StateStore::load(ClusterConfig& config, const TenantScope& modified) {
   for (const std::vector<Document>* documents : {&changes.removed, &changes.written}) {
     HELIUM_TRY(apply_to_cache(*documents, changes.is_complete));
     if (!is_incremental) continue;
-    for (const Document& document : *documents) HELIUM_TRY(apply_document(document, config));
+    for (const Document& document : *documents) HELIUM_TRY(apply_document(document, config, is_new_timeline(document)));
   }
   revision_ = changes.revision;
+  last_number_ = changes.last_number;
   if (!is_incremental) config.tenants = stored_.tenants;
   config.default_tenant = stored_.default_tenant;
   config.deletions = stored_.deletions;
@@ -194,6 +196,7 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
   if (derive && !changes.timelines.empty()) std::ranges::move(derive(changes), std::back_inserter(documents));
   HELIUM_ASSIGN(const Revision committed, records().commit(revision_, documents, kCachedKinds));
   revision_ = 0;
+  last_number_.reset();
   HELIUM_TRY(apply_to_cache(documents));
   revision_ = committed;
   return changes;

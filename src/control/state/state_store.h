@@ -81,10 +81,15 @@ class StateStore {
  private:
   // Applies removed or written documents to stored_, and keeps pageserver_uses_ up to date.
   Status apply_to_cache(const std::vector<Document>& documents, bool are_new = false);
+  // Returns true if stored_ cannot have the timeline, which saves a search through all branches of its tenant.
+  bool is_new_timeline(const Document& document) const {
+    return document.kind == kTimelineKind && last_number_ && document.number > *last_number_;
+  }
 
   std::filesystem::path file_;
   SqliteRecordStore sqlite_;
-  Revision revision_ = 0;  // The revision that `stored_` reflects.
+  Revision revision_ = 0;               // The revision that `stored_` reflects.
+  std::optional<int64_t> last_number_;  // The highest Document::number at that revision. A commit does not return it.
   ClusterConfig stored_;
   std::map<uint64_t, int64_t> pageserver_uses_;  // How often the tenants in stored_ refer to each pageserver.
 };
