@@ -196,3 +196,5 @@ def test_a_command_starts_the_control_plane_on_a_full_disk(make_cluster, temp_di
         fill_free_space(disk / "filler")
         endpoint.stop("immediate", destroy=True)
         assert not endpoint.dir.exists()
+        (disk / "filler").unlink()
+        cluster.helium("api-key", "create", "later")

@@ -25,6 +25,7 @@
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/hung_agents.h"
 #include "node/endpoints/local_limits.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::control {
 
@@ -37,7 +38,12 @@ Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, b
   HELIUM_TRY(revoke_from_node(assignment_host(cluster, endpoint), removes_files));
   if (!assignment) return {};
   HELIUM_ASSIGN(const state::WorkLock record_lock, lock_assignment_record(cluster, endpoint.name));
-  HELIUM_TRY(cluster.state().put({{kAssignmentKind, endpoint.name}}));
+  const std::vector<state::Document> removal{{kAssignmentKind, endpoint.name}};
+  if (const Status stored = cluster.state().put(removal); !stored) {
+    if (stored.error().code != ErrorCode::kNoSpace) return stored;
+    node::delete_removed_endpoints(cluster);
+    HELIUM_TRY(cluster.state().put(removal));
+  }
   if (!assignment->is_moving) return {};
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
