@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include <cerrno>
+#include <csignal>
 #include <future>
 #include <thread>
 
@@ -22,7 +23,8 @@ namespace helium::cli {
 namespace {
 
 constexpr Timeout kAdminStatusTimeout = std::chrono::seconds(5);
-constexpr Timeout kControlStartTimeout = std::chrono::seconds(15), kSupervisorTimeout = std::chrono::seconds(3);
+constexpr Timeout kControlStartTimeout = std::chrono::seconds(60), kControlHangTimeout = std::chrono::seconds(9),
+                  kSupervisorTimeout = std::chrono::seconds(3);
 constexpr Timeout kAdminRequestTimeout = std::chrono::hours(24);
 
 Result<Fd> connect_to_admin_socket(const state::Cluster& cluster) {
@@ -32,14 +34,29 @@ Result<Fd> connect_to_admin_socket(const state::Cluster& cluster) {
   return socket;
 }
 
+// Kills the process with this pid if it is still the daemon, and its status port hangs too. A slow start does not cause
+// that.
+void kill_control_if_hung(const node::Daemon& control, pid_t pid) {
+  const Result<http::Response> response = http::request(control.status, "GET", "/v1/status", "", kAdminStatusTimeout);
+  if (response || response.error().code != ErrorCode::kTimeout || node::find_daemon(control) != pid) return;
+  print_progress("The control plane does not respond, so it is killed and started again ...");
+  process::signal_daemon(control.files.pid_file, SIGKILL);
+}
+
 Status ensure_control_responds() {
   // Opening the cluster also reports an invalid edit of config.json, which the daemon ignores.
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const state::WaitNotice notice("the control plane");
-  const auto begin = std::chrono::steady_clock::now();
+  auto begin = std::chrono::steady_clock::now();
   const node::Daemon control = node::front_daemons(cluster).front();
+  std::optional<pid_t> suspect = node::find_daemon(control);
   while (!control_daemon_responds(cluster)) {
     const auto waited = std::chrono::steady_clock::now() - begin;
+    if (suspect && waited > kControlHangTimeout) {
+      kill_control_if_hung(control, *std::exchange(suspect, std::nullopt));
+      begin = std::chrono::steady_clock::now();
+      continue;
+    }
     if (waited > kControlStartTimeout)
       return fail(ErrorCode::kUnavailable, "helium_control does not respond",
                   "Nothing was changed. End it with 'helium control stop -m immediate', and repeat the command.");

@@ -155,14 +155,6 @@ def test_the_next_daemon_finishes_the_command_of_one_that_died(api, dev):
     assert dev.sql("TABLE t") == 1 and len(dev.timelines() - before) == 1
 
 
-@pytest.mark.long
-def test_a_command_says_how_to_replace_a_control_plane_that_hangs(api):
-    freeze(api.cluster.pid("control"))
-    assert "control stop -m immediate" in api.cluster.expect_error("api-key", "create", "refused")
-    api.cluster.helium("control", "stop", "-m", "immediate")
-    assert "refused" not in api.cluster.helium("api-key", "list")
-
-
 def test_commands_start_one_control_plane_and_no_other_daemon(cluster):
     cluster.stop()
     cluster.helium("config", "set", "recovery-period", "1h")

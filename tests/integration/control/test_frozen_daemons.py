@@ -15,7 +15,7 @@ import uuid
 
 import pytest
 
-from harness.cluster import link_cached_initdb_images, wait_until
+from harness.cluster import link_cached_initdb_images, pid_alive, wait_until
 from harness.control_plane import Branch, ControlPlaneCluster
 from harness.directories import cluster_directory
 from harness.s3_fixtures import s3_options
@@ -92,7 +92,8 @@ def freeze(shared, name):
             wait_until(lambda: is_stopped(pid), what=f"{name} to stop")
         yield
     finally:
-        os.kill(pid, signal.SIGCONT)
+        if pid_alive(pid):
+            os.kill(pid, signal.SIGCONT)
 
 
 def check_project_works(healthy, frozen):
@@ -133,7 +134,7 @@ def test_a_healthy_project_works(shared, frozen, command):
         errors = running.communicate(timeout=180)[1]
     # The command may have given up on the frozen daemon, but neither it nor helium_control has aborted.
     assert running.returncode == 0 or (running.returncode == 1 and frozen != "proxy"), errors
-    assert cluster.pid("control") == control
+    assert (cluster.pid("control") == control) == (frozen != "control")  # A command replaces one that hangs.
     wait_until(lambda: not cluster.status()["operations"], 120, "the end of all operations", 0.2)
     if command == "tenant_migrate":
         cluster.helium("tenant", "migrate", shared.tenant, "--to", "1")
