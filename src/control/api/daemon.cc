@@ -254,6 +254,12 @@ Status serve_cluster() {
 
   for (bool is_reconciling = false; wait_for_stop(dir, 100ms) == 0;) {
     process::reap_daemons();
+    // On a full disk, SQLite may have opened its shared memory as read-only, which lasts for the whole process.
+    if (std::error_code ignored; !cluster.state().can_write() && active_requests == 0 &&
+                                 std::filesystem::space(cluster.dir(), ignored).available > (1 << 20)) {
+      log::info("the disk has space again, and the next process can write control.db");
+      break;
+    }
     if (inode_of_state(cluster) != opened_state) {
       log::info("control.db was deleted or replaced");
       break;

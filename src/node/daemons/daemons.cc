@@ -290,8 +290,8 @@ bool has_crashed(const Daemon& daemon) {
 
 void keep_stopped(const Daemon& daemon) {
   const Result<Fd> created = open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
-  // The text takes a block, which is free for the pid file when the daemon has to start on a full disk.
-  if (created) (void)pwrite_all(*created, as_bytes(std::string_view("stopped\n")), 0);
+  // If helium_control has to start on a full disk, this space becomes free for its pid file, its log and SQLite.
+  if (created && daemon.id == "control") (void)::posix_fallocate(created->get(), 0, 512 << 10);
   if (!created && created.error().code != ErrorCode::kNotFound)
     print_progress("warning: {} may be restarted automatically: {}", daemon.name, created.error().message);
 }
