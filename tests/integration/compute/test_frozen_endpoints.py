@@ -250,8 +250,10 @@ def test_a_frozen_endpoint_survives_restarts_of_all_daemons_but_not_a_reset(api,
 def write_through_another_primary(branch, **environment):
     cluster = branch.api.cluster
     cluster.helium("endpoint", "create", "other", "--tenant-id", branch.project_id, "--branch-name", branch.get()["name"])
-    cluster.helium("control", "stop")  # The command then runs in its own environment.
-    cluster.helium("endpoint", "start", "other", env=environment)
+    cluster.helium("control", "stop")
+    cluster.helium("control", "start", env=environment)
+    cluster.helium("endpoint", "start", "other")
+    cluster.helium("control", "stop")
     cluster.helium("control", "start")
     cluster.helium("psql", "other", "-Xd", "neondb", "-c", "UPDATE t SET x = 2")
     cluster.helium("endpoint", "stop", "other", "--destroy")
