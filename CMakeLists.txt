@@ -100,7 +100,7 @@ include(cmake/console.cmake)
 # Components are listed in dependency order. A component may use only those listed before it.
 foreach(component
     common/base common/io common/auth common/pg common/wire common/http common/process common/object_store common/redo
-    common/walclient common/broker_client common/web_token common/sandbox
+    common/walclient common/broker_client common/web_token common/sandbox common/state
     broker
     safekeeper safekeeper/sim
     pageserver/layer pageserver
@@ -108,10 +108,10 @@ foreach(component
     proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
-    node/limits
-    control/state control/records node/endpoints node/daemons control/clients control/backup control/core control/jobs control/people control/restore
-    control/merges control/mcp
-    control/nodes node/relay node/supervisor control/placement control/controller
+    node/limits node/daemons node/endpoints node/relay node/supervisor
+    control/store control/election control/clients control/features/backup control/core control/restore
+    control/features/jobs control/features/people control/features/merges control/features/mcp
+    control/nodes control/placement control/controller
     control/admin control/api control/sim
     cli)
   add_subdirectory(src/${component})

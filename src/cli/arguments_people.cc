@@ -3,7 +3,7 @@
 #include "cli/arguments.h"
 #include "cli/remote/admin_command.h"
 #include "common/base/output.h"
-#include "control/people/sso.h"
+#include "control/features/people/sso.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 

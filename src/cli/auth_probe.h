@@ -6,10 +6,10 @@
 #include "cli/commands/commands.h"
 #include "common/http/client.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/frozen_records.h"
-#include "node/endpoints/saved_assignments.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::cli {
 
@@ -30,9 +30,9 @@ inline std::vector<AuthProbe> probe_authentication(const state::Cluster& cluster
   for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     if (node::find_daemon(daemon)) probe(daemon.name, daemon.status);
   }
-  for (const control::Endpoint& endpoint : node::local_endpoints(cluster)) {
+  for (const state::Endpoint& endpoint : control::local_endpoints(cluster)) {
     if (control::find_compute(cluster, endpoint) && !node::is_frozen(cluster, endpoint.name))
-      probe("endpoint " + endpoint.name, control::agent_address(cluster, endpoint));
+      probe("endpoint " + endpoint.name, state::agent_address(cluster, endpoint));
   }
   return probes;
 }

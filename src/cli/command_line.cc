@@ -13,7 +13,7 @@
 #include "control/admin/dispatch.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/webhooks/events.h"
-#include "control/state/suggest.h"
+#include "control/store/suggest.h"
 
 namespace helium::cli {
 namespace {

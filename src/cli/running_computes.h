@@ -4,13 +4,13 @@
 #include <algorithm>
 
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
-#include "node/endpoints/saved_assignments.h"
+#include "common/state/endpoint.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::cli {
 
 inline bool is_any_compute_running(const state::Cluster& cluster) {
-  return std::ranges::any_of(node::local_endpoints(cluster), [&](const control::Endpoint& each) {
+  return std::ranges::any_of(control::local_endpoints(cluster), [&](const state::Endpoint& each) {
     return control::find_compute(cluster, each).has_value();
   });
 }

@@ -40,7 +40,6 @@ def test_services_include_only_their_own_and_common_headers():
         allowed = {"common", service} | ({"control", "node"} if service in ("cli", "control") else set())
         violations += [f"{path} includes {header}" for header in re.findall(r'^#include "(.*)"', text, re.M)
                        if header.split("/")[0] not in allowed and not header.endswith(".pb.h")
-                       and not (service == "node" and header.startswith(("control/state/", "control/records/")))
                        and not (service in ("control", "cli") and header.startswith(("diff/file/", "diff/merge_report/")))]
     assert violations == []
 

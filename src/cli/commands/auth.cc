@@ -8,10 +8,10 @@
 #include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "control/admin/text.h"
-#include "control/records/error_codes.h"
-#include "control/state/keys.h"
-#include "control/state/names.h"
-#include "control/state/work_lock.h"
+#include "common/state/error_codes.h"
+#include "control/store/keys.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::cli {
@@ -45,7 +45,7 @@ Status enable_auth(bool pgpass) {
                 "cannot enable authentication, because config.json advertises a daemon on another host",
                 "Tokens are sent only to this machine. Remove the advertised address first.");
   const Status stopped = stop_cluster(node::StopMode::kFast);
-  if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   if (!stopped)
     print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
   {

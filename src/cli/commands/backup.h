@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::cli {
 

@@ -12,7 +12,7 @@
 #include "common/io/pg_distribution.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/backup/restore_record.h"
+#include "control/features/backup/restore_record.h"
 #include "control/clients/history_check.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -23,20 +23,20 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/command_operations.h"
 #include "control/core/operations/migration.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/keys.h"
-#include "control/state/postgres_builds.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/keys.h"
+#include "common/state/postgres_builds.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "node/daemons/leader/etcd_member.h"
+#include "control/election/etcd_member.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "node/endpoints/saved_assignments.h"
+#include "control/core/computes/assignments.h"
 #include "cli/remote/admin_command.h"
 #include "cli/remote/local_server.h"
 
@@ -128,6 +128,7 @@ void warn_of_taken_ports(const state::Cluster& cluster) {
 Status move_taken_broker_ports(state::Cluster& cluster) {
   state::ClusterConfig& config = cluster.config;
   const state::ClusterConfig defaults;
+  if (config.storage_broker.advertised) return {};  // Others rely on that address.
   for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     if (node::find_daemon(daemon)) return {};
   }
@@ -169,7 +170,7 @@ Status start_storage_node(state::Cluster& cluster) {
 Status start_replica_node(state::Cluster& cluster) {
   HELIUM_TRY(node::check_not_removed(cluster));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-  HELIUM_TRY(node::start_etcd(cluster, *cluster.config.find_node(cluster.config.own_node)));
+  HELIUM_TRY(election::start_etcd(cluster, *cluster.config.find_node(cluster.config.own_node)));
   HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
   HELIUM_TRY(state::sync_state_files(cluster));
   HELIUM_TRY(state::publish_trust(cluster));
@@ -281,7 +282,8 @@ Status start_cluster(bool with_endpoints) {
     }
     state::select_all_postgres(cluster);
     first_error = create_cluster_key(cluster);  // An interrupted init may have left none.
-    HELIUM_TRY(cluster.config.has_network() ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
+    HELIUM_TRY(state::publish_trust(cluster));
+    HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }
   if (with_endpoints) keep_first_error(first_error, start_front(cluster));
@@ -302,16 +304,16 @@ Status stop_cluster(node::StopMode mode) {
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });
   HELIUM_TRY(node::stop_daemons(front, mode));
-  HELIUM_TRY(node::stop_etcd(cluster, mode));
+  HELIUM_TRY(election::stop_etcd(cluster, mode));
   if (mode == node::StopMode::kFast) {
-    for (const control::Endpoint& endpoint : control::running_among(cluster, node::local_endpoints(cluster)))
+    for (const state::Endpoint& endpoint : control::running_among(cluster, control::local_endpoints(cluster)))
       (void)control::save_observed_catalog(cluster, endpoint);
   }
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
   HELIUM_TRY(cluster.load());
-  const std::vector<control::Endpoint> endpoints = node::local_endpoints(cluster);
-  const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
+  const std::vector<state::Endpoint> endpoints = control::local_endpoints(cluster);
+  const std::vector<state::Endpoint> running = control::running_among(cluster, endpoints);
   Status computes = control::stop_computes(cluster, endpoints, mode,
                                            mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == node::StopMode::kFast) {

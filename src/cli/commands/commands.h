@@ -13,7 +13,7 @@
 #include "control/clients/branch_point.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/safekeeper_change.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::cli {

@@ -7,8 +7,8 @@
 #include "cli/projects/project_commands.h"
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::cli {
 namespace {
@@ -41,7 +41,7 @@ void print_name_completions(NameKind kind) {
   Result<state::Cluster> cluster = state::Cluster::open();
   if (!cluster) return;
   if (kind == NameKind::kEndpoints) {
-    for (const control::Endpoint& endpoint : control::load_endpoints(*cluster)) print_line("{}", endpoint.name);
+    for (const state::Endpoint& endpoint : control::load_endpoints(*cluster)) print_line("{}", endpoint.name);
   } else if (kind == NameKind::kTenants) {
     for (const state::TenantConfig& tenant : cluster->config.tenants) print_line("{}", to_string(tenant.id));
   } else if (const auto tenant = clients::find_tenant(cluster->config, "")) {

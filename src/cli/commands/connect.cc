@@ -14,8 +14,8 @@
 #include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "control/core/computes/endpoint_sockets.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::cli {
 namespace {
@@ -46,7 +46,7 @@ Status exec_psql(admin::ConnectTarget target, std::vector<std::string> arguments
   std::string name, port;
   std::istringstream(found) >> name >> port;
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::load_endpoint(cluster, name));
   warn_if_not_uploaded(upload_state_without_daemon());  // The exec skips the upload at the end of a command.
   // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
   HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));

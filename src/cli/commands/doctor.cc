@@ -15,7 +15,7 @@
 #include "common/io/privileges.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/backup/restore_record.h"
+#include "control/features/backup/restore_record.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/recovery_point.h"
@@ -26,11 +26,11 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/stale_deletion.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/branch_records.h"
-#include "control/state/pgpass.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/branch_records.h"
+#include "control/store/pgpass.h"
+#include "common/state/postgres_builds.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/daemons/front.h"
@@ -282,20 +282,20 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
   }
 }
 
-void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& endpoint, Findings& findings) {
+void diagnose_endpoint(const state::Cluster& cluster, const state::Endpoint& endpoint, Findings& findings) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
     return findings.problem(fmt::format("the branch of endpoint {0} no longer exists. Run 'helium endpoint stop {0} "
                                         "--destroy'.",
                                         endpoint.name));
-  const control::ComputeState state = control::compute_state(cluster, endpoint);
+  const state::ComputeState state = control::compute_state(cluster, endpoint);
   const std::string text =
       fmt::format("endpoint {} is {}", endpoint.name, control::describe_state(cluster, endpoint, state));
-  if (state == control::ComputeState::kStopped || state == control::ComputeState::kFenced) {
+  if (state == state::ComputeState::kStopped || state == state::ComputeState::kFenced) {
     if (endpoint.autostart && endpoint.api_settings.effective_suspend_timeout_seconds() == 0)
       findings.warning(text + ". Run 'helium start'.");
     return;
   }
-  if (state == control::ComputeState::kFailed || state == control::ComputeState::kUnresponsive)
+  if (state == state::ComputeState::kFailed || state == state::ComputeState::kUnresponsive)
     return findings.problem(fmt::format("{}. Check 'helium logs {}'.", text, endpoint.name));
   const auto status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
   const std::string waits_for =
@@ -351,7 +351,7 @@ Status run_doctor() {
     diagnose_state_backup(cluster, findings);
     diagnose_branches(cluster, findings);
     diagnose_histories(cluster, findings);
-    for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
+    for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
       diagnose_endpoint(cluster, endpoint, findings);
   }
   if (findings.problems == 0) return {};

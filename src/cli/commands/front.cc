@@ -9,10 +9,11 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "control/core/endpoints/routes.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/work_lock.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "cli/remote/local_server.h"
 
 namespace helium::cli {
 namespace {
@@ -150,7 +151,7 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.
     const auto before = std::pair(cluster.config.control, cluster.config.proxy);
-    HELIUM_TRY(node::move_taken_front_ports(cluster));
+    HELIUM_TRY(move_taken_front_ports(cluster));
     if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;
     std::vector<node::Daemon> daemons = node::front_daemons(cluster);
     std::erase_if(daemons, [&](const node::Daemon& each) { return !only.empty() && each.name != only; });

@@ -8,12 +8,12 @@
 #include "cli/colour.h"
 #include "cli/log_reader.h"
 #include "common/base/daemon.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/names.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "node/endpoints/saved_assignments.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::cli {
 namespace {
@@ -26,13 +26,13 @@ struct LogsOptions {
 
 // Returns the log files by name, such as "safekeeper/1" or "main/postgres".
 std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& cluster,
-                                                     const std::vector<control::Endpoint>& endpoints) {
+                                                     const std::vector<state::Endpoint>& endpoints) {
   std::map<std::string, std::filesystem::path> logs;
   for (node::Daemon& daemon : node::all_daemons(cluster)) {
     std::ranges::replace(daemon.name, ' ', '/');
     logs[daemon.name] = daemon.files.log_file;
   }
-  for (const control::Endpoint& endpoint : endpoints) {
+  for (const state::Endpoint& endpoint : endpoints) {
     const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
     logs[endpoint.name + "/agent"] = files.log_file;
     logs[endpoint.name + "/postgres"] = files.dir / "postgres.log";
@@ -42,7 +42,7 @@ std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& clust
 
 Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& cluster,
                                                      const std::vector<std::string>& names) {
-  const std::vector<control::Endpoint> endpoints = node::local_endpoints(cluster);
+  const std::vector<state::Endpoint> endpoints = control::local_endpoints(cluster);
   const auto logs = logs_of(cluster, endpoints);
   std::map<std::string, LogReader> chosen;
   for (const std::string& requested : names.empty() ? std::vector<std::string>{""} : names) {
@@ -57,14 +57,14 @@ Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& clust
     };
     if (choose(requested)) continue;
     bool is_known = false;
-    for (const control::Endpoint& endpoint : endpoints)
+    for (const state::Endpoint& endpoint : endpoints)
       if (endpoint.branch_name == requested || endpoint.branch_id == requested) is_known |= choose(endpoint.name);
     if (is_known) continue;
-    const Result<control::Endpoint> remote = control::find_endpoint(cluster, requested.substr(0, requested.find('/')));
-    if (remote && !control::is_local(cluster.config, *remote))
+    const Result<state::Endpoint> remote = control::find_endpoint(cluster, requested.substr(0, requested.find('/')));
+    if (remote && !state::is_local(cluster.config, *remote))
       return fail(
           ErrorCode::kNotFound,
-          fmt::format("endpoint '{}' is on node '{}'", remote->name, control::node_name_of(cluster.config, *remote)),
+          fmt::format("endpoint '{}' is on node '{}'", remote->name, state::node_name_of(cluster.config, *remote)),
           "Run 'helium logs' there, or read its log in the console.");
     const auto known = std::views::keys(logs);
     return fail(ErrorCode::kNotFound,

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "common/base/result.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::cli {
 

@@ -19,8 +19,8 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/shares/reconciler_queue.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 
@@ -44,10 +44,10 @@ json daemon_overview(const node::Daemon& daemon) {
 
 // Returns the status of one endpoint. For a primary, the lag is the WAL that the pageserver has not received. For a
 // standby, it is the WAL that the standby has not replayed.
-json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& endpoint) {
-  const control::ComputeState state = control::compute_state(cluster, endpoint);
+json endpoint_overview(const state::Cluster& cluster, const state::Endpoint& endpoint) {
+  const state::ComputeState state = control::compute_state(cluster, endpoint);
   const json agent_status = try_parse_json(
-      state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
+      state == state::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
   const json::json_pointer lag(endpoint.is_primary() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
   return {{"name", endpoint.name},
           {"project", clients::project_label(cluster.config, endpoint.tenant)},
@@ -55,7 +55,7 @@ json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& e
           {"tenant_id", to_string(endpoint.tenant)},
           {"branch_name", endpoint.branch_name},
           {"mode", mode_name(endpoint.mode)},
-          {"address", control::postgres_address(cluster, endpoint)},
+          {"address", state::postgres_address(cluster, endpoint)},
           {"lag_bytes", agent_status.contains(lag) ? agent_status[lag] : json()},
           {"status", control::describe_state(cluster, endpoint, state)}};
 }
@@ -68,7 +68,7 @@ json branch_findings(const state::Cluster& cluster) {
   const clients::StorageHealth storage = clients::check_storage_health(config);
   if (storage.is_all_down() && !is_any_compute_running(cluster)) return findings;
   std::set<TimelineId> has_endpoints;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
   for (const clients::BranchHealth& branch : storage.branches) {
     const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
       findings.push_back({{"severity", is_problem ? "problem" : "warning"},
@@ -162,7 +162,7 @@ Result<json> overview(const state::Cluster& cluster) {
             {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
   for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
   for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);

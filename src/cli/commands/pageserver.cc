@@ -10,9 +10,9 @@
 #include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/core/operations/migration.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::cli {

@@ -11,9 +11,10 @@
 #include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/state/work_lock.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
+#include "control/store/keys.h"
 
 namespace helium::cli {
 namespace {
@@ -156,6 +157,7 @@ Status start_safekeeper(uint64_t id) {
     if (cluster.config.find_safekeeper(id)->role == state::SafekeeperRole::kRetired)
       return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", id),
                   "Run 'helium admin safekeeper list' to see the current ones. Its directory can be removed.");
+    HELIUM_TRY(state::publish_trust(cluster));
     HELIUM_TRY(node::start_daemons({daemon}));
   }
   return report_storage_start(cluster, id);

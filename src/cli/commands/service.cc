@@ -9,8 +9,8 @@
 #include "common/base/daemon.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
-#include "control/state/names.h"
-#include "control/state/work_lock.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 

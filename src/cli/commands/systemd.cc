@@ -9,7 +9,7 @@
 
 #include "cli/commands/commands.h"
 #include "common/base/output.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::cli {
 namespace {
@@ -42,7 +42,7 @@ Status stop_cluster_and_unit(node::StopMode mode) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::locate());
   // The cluster is stopped first, because the unit knows no stop mode and prints nothing here.
   const Status stopped = stop_cluster(mode);
-  const bool is_down = stopped || stopped.error().code == control::kUncleanStop;
+  const bool is_down = stopped || stopped.error().code == kUncleanStop;
   if (is_down && has_packaged_unit(cluster)) control_unit("stop");
   return stopped;
 }

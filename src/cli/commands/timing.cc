@@ -6,7 +6,7 @@
 #include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::cli {
 

@@ -14,16 +14,17 @@
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 #include "control/clients/imports.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/catalog/catalog.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/notice.h"
-#include "control/state/postgres_builds.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"
 #include "cli/remote/admin_command.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::cli {
 namespace {
@@ -73,7 +74,8 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
                                           : process::restricted_environment(),
       .stdout_fd = report.get(),
       .die_with_parent = true};
-  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, dir.id.tenant, command));
+  HELIUM_ASSIGN(const pid_t child,
+                node::spawn_transfer(cluster, control::temporary_units(cluster, dir.id.tenant), command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
     if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);
@@ -90,7 +92,7 @@ Status run_import(state::Cluster& cluster, const ImportDir& dir, const ImportOpt
       cluster.config, dir, [] { return import_interrupted.load(); },
       [](const std::string& text) { print_progress("{} ...", text); }));
   // The report quotes the source's names, which may have any encoding.
-  const std::string report = parse_json(control::json_text(staged));
+  const std::string report = parse_json(json_text(staged));
   return HELIUM_CALL(ApiClient(), register_import, {options.tenant_id, options.branch_name}, dir.id.tenant,
                      dir.id.timeline, report);
 }

@@ -13,11 +13,11 @@
 #include "cli/settings/config_commands.h"
 #include "common/base/ids.h"
 #include "common/base/output.h"
-#include "control/state/etcd/external.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/etcd/state_log.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/etcd_trust.h"
+#include "control/store/etcd/external.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/etcd/state_log.h"
+#include "control/election/etcd_member.h"
+#include "control/election/etcd_trust.h"
 
 namespace helium::cli {
 namespace {
@@ -100,7 +100,8 @@ Status with_etcd_options(const std::function<Status()>& enable) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::etcd::ExternalEtcd etcd, check_etcd_options(cluster, given_etcd()));
   HELIUM_TRY(enable());
-  HELIUM_TRY(node::install_etcd_member(cluster, {{state::etcd::kExternalFile, state::etcd::encode_external(etcd)}}));
+  HELIUM_TRY(
+      election::install_etcd_member(cluster, {{state::etcd::kExternalFile, state::etcd::encode_external(etcd)}}));
   print_line("With several control nodes, the state is in the existing etcd cluster, under '{}'.", etcd.prefix);
   return {};
 }

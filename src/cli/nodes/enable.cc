@@ -14,10 +14,10 @@
 #include "common/process/ports.h"
 #include "control/core/computes/node_calls.h"
 #include "control/nodes/node_rules.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/state/release.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/release.h"
 #include "node/daemons/daemons.h"
 #include "cli/remote/admin_command.h"
 
@@ -25,19 +25,19 @@ namespace helium::cli {
 namespace {
 
 // Stops the cluster, and stores this machine as its first node. Returns the endpoints that were running.
-Result<std::vector<control::Endpoint>> become_first_node(state::Cluster& cluster, state::NodeConfig first) {
-  if (cluster.config.host != "127.0.0.1") first.labels.emplace(control::kEndpointHostLabel, cluster.config.host);
+Result<std::vector<state::Endpoint>> become_first_node(state::Cluster& cluster, state::NodeConfig first) {
+  if (cluster.config.host != "127.0.0.1") first.labels.emplace(state::kEndpointHostLabel, cluster.config.host);
   state::ClusterConfig trial = cluster.config;
   HELIUM_ASSIGN(const state::NodeId id, nodes::set_first_address(trial, first));
   const char* const port_hint = "Choose another port with --node-port.";
   if (const std::optional<std::string> owner = state::port_owner(trial, first.port))
     return fail(ErrorCode::kExists, fmt::format("port {} belongs to {}", first.port, *owner), port_hint);
   HELIUM_TRY(process::wait_for_port({first.host, first.port}, "the node agent", port_hint));
-  std::vector<control::Endpoint> running = control::running_among(cluster, control::load_endpoints(cluster));
+  std::vector<state::Endpoint> running = control::running_among(cluster, control::load_endpoints(cluster));
 
   print_line("Stopping the cluster, so that its daemons can move to {}.", first.host);
   const Status stopped = stop_cluster_and_unit(node::StopMode::kFast);
-  if (!stopped && stopped.error().code != control::kUncleanStop) return fail(stopped.error());
+  if (!stopped && stopped.error().code != kUncleanStop) return fail(stopped.error());
   if (!stopped) print_progress("warning: {}", stopped.error().full_text());
   print_line("Creating the key of node '{}'.", first.name);
   HELIUM_ASSIGN(auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));
@@ -91,7 +91,7 @@ Result<node::JoinRequest> describe_this_machine(const NodeOptions& options) {
 Status enable_nodes(const NodeOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const node::JoinRequest machine, describe_this_machine(options));
-  std::vector<control::Endpoint> were_running;
+  std::vector<state::Endpoint> were_running;
   if (!cluster.config.has_network() || cluster.config.host != machine.host) {
     state::NodeConfig first{.name = machine.name, .host = machine.host, .port = machine.port, .zone = machine.zone};
     first.labels = machine.labels;
@@ -101,7 +101,7 @@ Status enable_nodes(const NodeOptions& options) {
   HELIUM_TRY(cluster.load());
   // The start has left out the endpoints that suspend when they are idle.
   std::vector<std::string> names;
-  for (const control::Endpoint& each : were_running) {
+  for (const state::Endpoint& each : were_running) {
     if (!control::find_compute(cluster, each)) names.push_back(each.name);
   }
   HELIUM_TRY(HELIUM_CALL(ApiClient(), start_endpoints, names));

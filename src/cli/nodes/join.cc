@@ -20,11 +20,11 @@
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
 #include "control/nodes/node_rules.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/sqlite/sqlite_record_store.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/sqlite/sqlite_record_store.h"
 #include "node/daemons/daemons.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/etcd_trust.h"
+#include "control/election/etcd_member.h"
+#include "control/election/etcd_trust.h"
 #include "node/daemons/node_orders.h"
 
 namespace helium::cli {
@@ -156,7 +156,7 @@ Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& t
                   "Copy the proxy's certificate and key to the same paths as on the other nodes.");
   }
   std::list<HandshakeListener> listeners;
-  if (own->has_role(state::NodeRole::kControl)) HELIUM_TRY(node::check_machine_can_use_etcd(trial.etcd_files));
+  if (own->has_role(state::NodeRole::kControl)) HELIUM_TRY(election::check_machine_can_use_etcd(trial.etcd_files));
   for (const uint16_t port : nodes::ports_of_node(config, *own)) {
     HELIUM_TRY(process::wait_for_port({own->host, port}, "this node", "Stop that program."));
     HELIUM_ASSIGN(Fd listener, tcp_listen({own->host, port}));
@@ -184,9 +184,9 @@ Status become_control_node(state::Cluster& cluster, const node::JoinResponse& re
   HELIUM_ASSIGN(const state::ClusterConfig config, state::decode_config(response.orders.config));
   const state::NodeConfig* const own = config.find_node(response.node);
   if (own == nullptr) return fail(ErrorCode::kInvalid, "the cluster's configuration lacks this node");
-  HELIUM_TRY(node::install_etcd_member(cluster, response.etcd_files));
+  HELIUM_TRY(election::install_etcd_member(cluster, response.etcd_files));
   HELIUM_TRY(state::etcd::mark_as_replica(cluster.dir()));
-  HELIUM_TRY(node::start_etcd(cluster, *own));
+  HELIUM_TRY(election::start_etcd(cluster, *own));
   hit_cli_failpoint();
   print_line("Copying the control plane's state.");
   state::SqliteRecordStore replica;
@@ -220,7 +220,7 @@ Status join_cluster(const JoinOptions& options) {
   // An interrupted join may have left an etcd member that already counts. The leader may need it for its majority.
   if (node::has_etcd_member(cluster) && cluster.exists() && cluster.load()) {
     if (const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node))
-      HELIUM_TRY(node::start_etcd(cluster, *own));
+      HELIUM_TRY(election::start_etcd(cluster, *own));
   }
 
   NodeOptions machine = options.node;

@@ -4,7 +4,7 @@
 
 #include <nlohmann/json_fwd.hpp>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace CLI {
 class App;

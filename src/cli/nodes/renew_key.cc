@@ -8,7 +8,7 @@
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "control/admin/nodes.h"
-#include "control/state/keys.h"
+#include "control/store/keys.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "node/daemons/node_orders.h"

@@ -19,7 +19,7 @@
 #include "control/admin/nodes.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "node/daemons/leadership.h"
+#include "control/election/leadership.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/restart_messages.h"
 
@@ -38,8 +38,8 @@ Result<state::Cluster> open_own_node() {
 }
 
 Result<node::RestartResponse> send_restart_request(const state::Cluster& cluster, const char* path) {
-  HELIUM_ASSIGN(const std::string body,
-                http::expect_ok(node::call_control_plane(cluster.config, "POST", path, "", kRestartRequestTimeout)));
+  HELIUM_ASSIGN(const std::string body, http::expect_ok(election::call_control_plane(cluster.config, "POST", path, "",
+                                                                                     kRestartRequestTimeout)));
   return node::decode_message<node::RestartResponse>(body);
 }
 

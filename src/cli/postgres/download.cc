@@ -18,7 +18,7 @@
 #include "common/io/pg_distribution.h"
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/postgres_builds.h"
 #include "common/base/text/json.h"
 
 namespace helium::cli {

@@ -14,7 +14,7 @@
 #include "common/io/pg_distribution.h"
 #include "common/process/process.h"
 #include "control/admin/text.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/postgres_builds.h"
 
 namespace helium::cli {
 namespace {

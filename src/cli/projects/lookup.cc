@@ -5,7 +5,7 @@
 #include <cstdlib>
 
 #include "common/base/text/percent_encoding.h"
-#include "control/state/suggest.h"
+#include "control/store/suggest.h"
 
 namespace helium::cli {
 namespace {

@@ -5,7 +5,7 @@
 
 #include "common/base/output.h"
 #include "common/base/quantity.h"
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::cli {
 namespace {

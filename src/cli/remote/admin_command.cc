@@ -7,9 +7,9 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "control/admin/dispatch.h"
-#include "control/records/documents.h"
-#include "control/state/etcd/replica.h"
-#include "node/daemons/leader/forwarding.h"
+#include "control/store/documents.h"
+#include "control/store/etcd/replica.h"
+#include "control/election/forwarding.h"
 
 namespace helium::cli {
 namespace {
@@ -48,7 +48,7 @@ Result<nlohmann::json> start_on_leader(const ApiClient& api, const admin::Comman
     Result<nlohmann::json> response = api.post_admin("/commands", request);
     if (response || std::chrono::steady_clock::now() > deadline) return response;
     const std::string& message = response.error().message;
-    if (!message.starts_with(node::kNoLeaderMessage)) return response;
+    if (!message.starts_with(election::kNoLeaderMessage)) return response;
   }
 }
 
@@ -68,7 +68,7 @@ std::string selected_project(const ApiClient& api) {
 }
 
 Status call_command(const ApiClient& api, const admin::CommandRequest& request) {
-  if (parse_json(control::json_text(request.arguments)) != request.arguments)
+  if (parse_json(json_text(request.arguments)) != request.arguments)
     return fail(ErrorCode::kInvalid, "an argument is not valid UTF-8, or is not a finite number");
   constexpr int kPollsAfterInterrupt = 8;
   const InterruptScope interruptible;

@@ -5,8 +5,8 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/base/threads/backoff.h"
-#include "control/records/documents.h"
-#include "control/state/cluster.h"
+#include "control/store/documents.h"
+#include "control/store/cluster.h"
 
 namespace helium::cli {
 namespace {
@@ -91,7 +91,7 @@ Result<nlohmann::json> ApiClient::request_target(const std::string& method, cons
                                                  const nlohmann::json& body) const {
   const auto deadline = std::chrono::steady_clock::now() + kApiBusyTimeout;
   for (uint64_t attempt = 0;; ++attempt) {
-    HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : control::json_text(body)));
+    HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : json_text(body)));
     if (response.status == 204) return nlohmann::json();
     nlohmann::json content = try_parse_json(response.body);
     if (response.status / 100 == 2 && !content.is_discarded()) return content;

@@ -7,7 +7,7 @@
 #include "cli/remote/api_command.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::cli {
 namespace {

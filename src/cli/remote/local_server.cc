@@ -15,9 +15,10 @@
 #include "common/base/output.h"
 #include "node/daemons/front.h"
 #include "control/admin/protocol.h"
-#include "control/backup/restore_record.h"
-#include "control/state/notice.h"
-#include "control/state/work_lock.h"
+#include "control/features/backup/restore_record.h"
+#include "common/state/notice.h"
+#include "common/state/work_lock.h"
+#include "common/process/ports.h"
 
 namespace helium::cli {
 namespace {
@@ -87,7 +88,7 @@ Status start_control_for_command(state::Cluster& cluster) {
   const OutputScope only_progress([](std::FILE* stream, std::string_view text) {
     if (stream == stderr) print_with(nullptr, stream, text);
   });
-  HELIUM_TRY(node::move_taken_front_ports(cluster));
+  HELIUM_TRY(move_taken_front_ports(cluster));
   return node::start_daemons({node::front_daemons(cluster).front()});
 }
 
@@ -104,6 +105,30 @@ Result<http::Response> call_control_daemon(std::string_view method, const std::s
   if (Result<http::Response> response = pending.get()) return response;
   return fail(ErrorCode::kTimeout, "helium_control stopped responding during the request",
               "The request may have taken effect. Check that before you repeat it.");
+}
+
+Status move_taken_front_ports(state::Cluster& cluster) {
+  state::ClusterConfig& config = cluster.config;
+  for (const node::Daemon& daemon : node::front_daemons(cluster)) {
+    state::FrontPorts& stored = daemon.name == "control" ? config.control.listen : config.proxy.listen;
+    state::FrontPorts front = stored;
+    const auto is_taken = [&](uint16_t port) {
+      return state::port_owner(config, port) || !process::is_port_free({config.host, port});
+    };
+    if (front.are_chosen || node::find_daemon(daemon)) continue;
+    const uint16_t before = front.port;
+    for (int tries = 0; tries < 200 && (is_taken(front.port) || is_taken(front.http_port)); ++tries) {
+      front.port += 2;
+      front.http_port += 2;
+    }
+    if (front.port == before) continue;
+    print_line("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
+      stored = front;
+      return {};
+    }));
+  }
+  return {};
 }
 
 }  // namespace helium::cli

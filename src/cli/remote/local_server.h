@@ -2,7 +2,7 @@
 #pragma once
 
 #include "common/http/message.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::cli {
 
@@ -18,5 +18,9 @@ enum class IfStopped { kStart, kFail };
 // responded, in which case it may have executed the request.
 Result<http::Response> call_control_daemon(std::string_view method, const std::string& target, const std::string& body,
                                            IfStopped if_stopped);
+
+// Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
+// change. The caller must hold the cluster lock.
+Status move_taken_front_ports(state::Cluster& cluster);
 
 }  // namespace helium::cli

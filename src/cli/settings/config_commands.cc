@@ -16,15 +16,15 @@
 #include "control/admin/find_setting.h"
 #include "control/admin/nodes.h"
 #include "control/core/endpoints/registration.h"
-#include "control/records/endpoint.h"
-#include "control/records/error_codes.h"
-#include "control/state/postgres_builds.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
+#include "common/state/postgres_builds.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "control/state/etcd/replica.h"
+#include "control/store/etcd/replica.h"
 
 namespace helium::cli {
 namespace {
@@ -109,7 +109,7 @@ Status check_postgres_defaults(const state::ClusterConfig& planned) {
   for (const int version : versions) {
     const state::TimelineConfig timeline{.id = random_id<TimelineId>(), .pg_version = version};
     trial.config.tenants = {{random_id<TenantId>(), {timeline}, planned.pageservers.front().id}};
-    control::Endpoint sample{.name = "sample", .tenant = trial.config.tenants.front().id};
+    state::Endpoint sample{.name = "sample", .tenant = trial.config.tenants.front().id};
     sample.set_branch(timeline);
     if (Status checked = control::check_endpoint_settings(trial, sample); !checked)
       return fail(std::move(checked).error().context(fmt::format("try the settings on version {}", version)));
@@ -220,7 +220,7 @@ Status print_settings(const std::string& name) {
 Status restart_cluster(node::StopMode mode) {
   Status status = stop_cluster_and_unit(mode);
   // After an unclean stop everything has stopped, so start the cluster again and report that error at the end.
-  if (!status && status.error().code != control::kUncleanStop) return status;
+  if (!status && status.error().code != kUncleanStop) return status;
   keep_first_error(status, start_cluster_and_unit(/*with_endpoints=*/true));
   return status;
 }

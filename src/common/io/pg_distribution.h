@@ -9,7 +9,7 @@
 //
 // Each version is searched for separately, so a directory never hides the versions that it lacks. vNN may be a symbolic
 // link. A cluster also records which build its projects use, so code that has a cluster calls the functions of
-// control/state/postgres_builds.h instead.
+// common/state/postgres_builds.h instead.
 //
 // Every call checks the disk again. The functions are thread safe.
 

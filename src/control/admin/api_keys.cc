@@ -11,8 +11,8 @@
 #include "control/clients/timelines.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
-#include "control/people/audit_log.h"
-#include "control/state/work_lock.h"
+#include "control/features/people/audit_log.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/front.h"
 
 namespace helium::admin {

@@ -3,10 +3,10 @@
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/people/audit_log.h"
-#include "control/people/users.h"
-#include "control/records/error_codes.h"
-#include "control/state/notice.h"
+#include "control/features/people/audit_log.h"
+#include "control/features/people/users.h"
+#include "common/state/error_codes.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 
@@ -52,10 +52,10 @@ Result<BranchOrigin> choose_origin(const state::Cluster& cluster, const TenantId
                                    const state::TimelineConfig& ancestor, const clients::PointInTime& moment,
                                    const TimelineId& new_id) {
   if (cluster.config.find_tenant(tenant)->project.deleted)
-    return fail(control::kNotAllowed, "the tenant is deleted", "Recover it through the API first.");
+    return fail(kNotAllowed, "the tenant is deleted", "Recover it through the API first.");
   if (ancestor.branch.deleted) HELIUM_TRY(control::check_may_have_children(ancestor));
   if (ancestor.creation)
-    return fail(control::kObjectLocked, fmt::format("branch '{}' is still being created", ancestor.branch_name),
+    return fail(kObjectLocked, fmt::format("branch '{}' is still being created", ancestor.branch_name),
                 "Try again when its creation has finished.");
   // Load the roles before choosing the branch point, so that every change that they record lies before that point. If
   // control.db lists no roles for the ancestor, the API does not manage them, and PostgreSQL need not be asked.

@@ -9,7 +9,7 @@
 #include "control/admin/protocol.h"
 #include "control/clients/branch_point.h"
 #include "control/core/endpoints/endpoint_start.h"
-#include "control/people/sso.h"
+#include "control/features/people/sso.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::state {

@@ -7,20 +7,20 @@
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/names.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/names.h"
 #include "node/endpoints/agents.h"
 
 namespace helium::admin {
 namespace {
 
 // Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
-Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
+Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
   const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
   if (!tenant || !(*tenant)->find_branch(target.name)) {
-    Result<control::Endpoint> named = control::load_endpoint(cluster, target.name);
+    Result<state::Endpoint> named = control::load_endpoint(cluster, target.name);
     if (named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id))) return named;
     const auto& all = cluster.config.tenants;
     const auto other = std::ranges::find_if(
@@ -34,8 +34,8 @@ Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTar
   HELIUM_ASSIGN(const state::TimelineConfig* branch,
                 clients::find_branch(
                     **tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
-  const std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
-  if (const control::Endpoint* primary = control::primary_among(endpoints, branch->id)) return *primary;
+  const std::vector<state::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
+  if (const state::Endpoint* primary = state::primary_among(endpoints, branch->id)) return *primary;
   EndpointCreateOptions options;
   const bool name_is_free =
       state::check_name("endpoint", branch->branch_name) && !control::load_endpoint(cluster, branch->branch_name);
@@ -46,9 +46,9 @@ Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTar
   return control::load_endpoint(cluster, options.name);
 }
 
-Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, endpoint_for(cluster, target));
-  if (control::compute_state(cluster, endpoint) == control::ComputeState::kRunning) return endpoint;
+Result<state::Endpoint> running_endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
+  HELIUM_ASSIGN(const state::Endpoint endpoint, endpoint_for(cluster, target));
+  if (control::compute_state(cluster, endpoint) == state::ComputeState::kRunning) return endpoint;
   // Redirect the start's progress messages to stderr, so that stdout carries only the command's result.
   const OutputScope redirection(
       [outer = output_receiver](std::FILE*, std::string_view text) { print_with(outer, stderr, text); });
@@ -59,7 +59,7 @@ Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const Co
 
 // Returns the endpoint with the port that its running compute has. `endpoint set` may have changed the stored port
 // since the start.
-control::Endpoint with_current_port(const state::Cluster& cluster, control::Endpoint endpoint) {
+state::Endpoint with_current_port(const state::Cluster& cluster, state::Endpoint endpoint) {
   const auto status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
   if (status.is_object())
     endpoint.pg_port = status.value("listens_on_tcp", true) ? status.value("pg_port", endpoint.pg_port) : 0;
@@ -71,23 +71,23 @@ std::string uri_part(std::string_view text) { return percent_encode(text, "-_");
 }  // namespace
 
 Status print_connection_string(state::Cluster& cluster, const ConnectTarget& target, const std::string& database) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, running_endpoint_for(cluster, target));
   std::string user = "cloud_admin";
   if (cluster.config.auth) {
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     user += ":" + uri_part(keys.state().admin_password);
   }
-  if (!control::is_local(cluster.config, endpoint) || state::etcd::is_replica(cluster.dir()))
+  if (!state::is_local(cluster.config, endpoint) || state::etcd::is_replica(cluster.dir()))
     print_progress("This URI works only on node '{}', where the endpoint runs now. 'helium branch connection-string' "
                    "prints one that works on all nodes.",
-                   control::node_name_of(cluster.config, endpoint));
+                   state::node_name_of(cluster.config, endpoint));
   print_line("{}", node::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
   return {};
 }
 
 Status print_socket(state::Cluster& cluster, const ConnectTarget& target) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
-  print_line("{} {}", endpoint.name, control::socket_port(with_current_port(cluster, endpoint)));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, running_endpoint_for(cluster, target));
+  print_line("{} {}", endpoint.name, state::socket_port(with_current_port(cluster, endpoint)));
   return {};
 }
 

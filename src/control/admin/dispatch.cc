@@ -6,9 +6,9 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "control/admin/commands.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 #include "common/base/failpoint.h"
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -165,7 +165,7 @@ Result<CommandProgress> start_command(std::shared_ptr<state::Cluster> cluster, C
       running += !each.second.progress.has_ended;
       return each.second.progress.has_ended && std::chrono::steady_clock::now() - each.second.awaited_at > 1h;
     });
-    if (running >= kRunningCommandsMax) return fail(control::kTooManyRequests, "too many commands are running");
+    if (running >= kRunningCommandsMax) return fail(kTooManyRequests, "too many commands are running");
     HELIUM_ASSIGN(std::thread thread, start_thread([cluster = std::move(cluster), request, id] {
                     run_started_command(*cluster, request, id);
                   }));
@@ -183,7 +183,7 @@ Result<CommandProgress> wait_for_command(const std::string& id, bool interrupts)
   });
   const auto found = started_commands.by_id.find(id);
   if (found == started_commands.by_id.end())
-    return fail(control::kObjectNotFound, "the control plane has restarted, or has another leader");
+    return fail(kObjectNotFound, "the control plane has restarted, or has another leader");
   found->second.awaited_at = std::chrono::steady_clock::now();
   CommandProgress progress = std::exchange(found->second.progress, {id});
   if (progress.has_ended) started_commands.by_id.erase(found);

@@ -23,9 +23,9 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/names.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/agents.h"
 
@@ -34,7 +34,7 @@ namespace {
 
 using nlohmann::json;
 
-Status print_restart_note_if_running(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Status print_restart_note_if_running(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   if (!control::find_compute(cluster, endpoint)) return {};
   print_line(
       "endpoint {} is still running with its previous settings. Run 'helium endpoint restart {}' to apply the change.",
@@ -44,13 +44,13 @@ Status print_restart_note_if_running(const state::Cluster& cluster, const contro
 
 // Rejects a port that the user chose if it is in use, because a start on that port would fail.
 Status check_chosen_port(const state::Cluster& cluster, std::optional<uint16_t> port) {
-  if (!port || process::is_port_free({control::endpoint_host(cluster.config), *port})) return {};
+  if (!port || process::is_port_free({state::endpoint_host(cluster.config), *port})) return {};
   return fail(ErrorCode::kExists,
               fmt::format("port {} is taken by {}", *port, process::describe(process::find_port_user(*port))),
               "Choose another port.");
 }
 
-Status add_settings(control::Endpoint& endpoint, const std::vector<std::string>& texts) {
+Status add_settings(state::Endpoint& endpoint, const std::vector<std::string>& texts) {
   for (const std::string& text : texts) {
     HELIUM_ASSIGN(auto setting, state::parse_setting(text));
     endpoint.settings.insert_or_assign(std::move(setting.first), std::move(setting.second));
@@ -73,7 +73,7 @@ Status set_disk_size(std::string_view option, const std::string& text, uint64_t&
 
 // Adds backpressure limits to the endpoint. The agent validates their names and values later, in
 // check_endpoint_settings().
-Status add_lag_limits(control::Endpoint& endpoint, const std::vector<std::string>& texts) {
+Status add_lag_limits(state::Endpoint& endpoint, const std::vector<std::string>& texts) {
   if (!texts.empty() && !endpoint.is_primary())
     return fail(ErrorCode::kInvalid, "--backpressure does not apply to a read-only endpoint", "Omit --backpressure.");
   for (const std::string& text : texts) {
@@ -87,7 +87,7 @@ Status add_lag_limits(control::Endpoint& endpoint, const std::vector<std::string
 }
 
 Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options, const state::TimelineConfig& branch,
-                   control::Endpoint& endpoint) {
+                   state::Endpoint& endpoint) {
   if (options.hot_standby) endpoint.mode = EndpointMode::kStandby;
   if (options.moment.lsn.empty() && options.moment.time.empty()) return {};
   HELIUM_ASSIGN(const clients::LeasedPoint point,
@@ -99,9 +99,9 @@ Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options
 }
 
 // Returns the LSN to list for the endpoint, or null if it is unknown.
-json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint, control::ComputeState state) {
+json listed_lsn(const state::Cluster& cluster, const state::Endpoint& endpoint, state::ComputeState state) {
   if (endpoint.mode == EndpointMode::kStatic) return to_string(endpoint.lsn);
-  if (endpoint.mode == EndpointMode::kStandby && state == control::ComputeState::kRunning) {
+  if (endpoint.mode == EndpointMode::kStandby && state == state::ComputeState::kRunning) {
     json status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
     return status.is_object() ? status["lsn"] : json();
   }
@@ -114,10 +114,10 @@ json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint
 // `branch_id` is empty if the branch is not known yet.
 Status check_endpoint_name_unused(const state::Cluster& cluster, const std::string& name,
                                   const std::string& branch_id = "") {
-  const Result<control::Endpoint> found = control::find_endpoint(cluster, name);
+  const Result<state::Endpoint> found = control::find_endpoint(cluster, name);
   if (!found && found.error().code == ErrorCode::kNotFound) return {};
   if (found && found->api_settings.created_at == 0 && (branch_id.empty() || branch_id == found->branch_id) &&
-      control::is_local(cluster.config, *found) && !std::filesystem::exists(cluster.endpoint_files(name).dir))
+      state::is_local(cluster.config, *found) && !std::filesystem::exists(cluster.endpoint_files(name).dir))
     return {};
   return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", name),
               fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
@@ -125,7 +125,7 @@ Status check_endpoint_name_unused(const state::Cluster& cluster, const std::stri
                           name));
 }
 
-void plan_endpoint_step(control::Operation& operation, const char* action, const control::Endpoint& endpoint,
+void plan_endpoint_step(control::Operation& operation, const char* action, const state::Endpoint& endpoint,
                         control::Step step) {
   operation.action = action;
   operation.holds = {operation.endpoint_id = endpoint.id()};
@@ -133,7 +133,7 @@ void plan_endpoint_step(control::Operation& operation, const char* action, const
   operation.steps = {std::move(step)};
 }
 
-Status destroy_stopped_endpoint(state::Cluster& cluster, const control::Endpoint& endpoint) {
+Status destroy_stopped_endpoint(state::Cluster& cluster, const state::Endpoint& endpoint) {
   const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
     plan_endpoint_step(operation, "suspend_compute", endpoint,
                        {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name});
@@ -149,13 +149,13 @@ Status destroy_stopped_endpoint(state::Cluster& cluster, const control::Endpoint
 }
 
 // Stops the agent. A launch in progress is waited for first, because its agent would start after the stop.
-Status stop_launched_compute(state::Cluster& cluster, const control::Endpoint& endpoint, node::StopMode mode) {
+Status stop_launched_compute(state::Cluster& cluster, const state::Endpoint& endpoint, node::StopMode mode) {
   constexpr Timeout kLaunchTimeout = std::chrono::seconds(10);
   if (!control::find_compute(cluster, endpoint)) (void)state::lock_timeline(cluster, endpoint.timeline, kLaunchTimeout);
   return control::stop_compute(cluster, endpoint.name, mode);
 }
 
-Status set_units(const state::ClusterConfig& config, const UnitOptions& units, control::Endpoint& endpoint) {
+Status set_units(const state::ClusterConfig& config, const UnitOptions& units, state::Endpoint& endpoint) {
   double &min = endpoint.api_settings.min_units, &max = endpoint.api_settings.max_units;
   min = units.min.value_or(std::min(min, units.max.value_or(min)));
   max = units.max.value_or(std::max(min, max));
@@ -166,8 +166,8 @@ Status set_units(const state::ClusterConfig& config, const UnitOptions& units, c
 }
 
 // Loads an endpoint after finishing its tenant's interrupted commands, so that none of them takes effect afterwards.
-Result<control::Endpoint> prepare_endpoint(state::Cluster& cluster, const std::string& name) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+Result<state::Endpoint> prepare_endpoint(state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::load_endpoint(cluster, name));
   (void)prepare_tenant(cluster, to_string(endpoint.tenant));  // If the tenant is missing, the start says what to do.
   return endpoint;
 }
@@ -186,7 +186,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
                             *options.pg_version),
                 "Omit --pg-version.");
   }
-  control::Endpoint endpoint;
+  state::Endpoint endpoint;
   endpoint.name = options.name;
   endpoint.tenant = tenant->id;
   endpoint.set_branch(*timeline);
@@ -203,7 +203,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
     endpoint.pg_port = *options.pg_port;
     endpoint.http_port = *options.http_port;
   } else {
-    const Result<control::Endpoint> existing = control::find_endpoint(cluster, options.name);
+    const Result<state::Endpoint> existing = control::find_endpoint(cluster, options.name);
     HELIUM_ASSIGN(const auto ports, existing ? std::pair(existing->pg_port, existing->http_port)
                                              : control::choose_endpoint_ports(cluster));
     endpoint.pg_port = options.pg_port.value_or(ports.first);
@@ -233,11 +233,11 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
 
 Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) {
   HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + options.name));
-  HELIUM_ASSIGN(control::Endpoint before, control::load_endpoint(cluster, options.name));
+  HELIUM_ASSIGN(state::Endpoint before, control::load_endpoint(cluster, options.name));
   HELIUM_TRY(prepare_tenant(cluster, to_string(before.tenant)));
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(before, control::load_endpoint(cluster, options.name));
-  control::Endpoint endpoint = before;
+  state::Endpoint endpoint = before;
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
       options.temp_limit.empty() && !options.pg_port && !options.http_port && !options.units.min &&
       !options.units.max) {
@@ -276,7 +276,7 @@ Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) 
   if (!endpoint.settings.empty() || !options.backpressure.empty())
     HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
   const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
-    HELIUM_ASSIGN(const control::Endpoint current, control::load_endpoint(cluster, options.name));
+    HELIUM_ASSIGN(const state::Endpoint current, control::load_endpoint(cluster, options.name));
     if (current.settings != before.settings || current.api_settings != before.api_settings ||
         current.timeline != before.timeline)
       return fail(ErrorCode::kExists, fmt::format("another operation has just changed endpoint '{}'", options.name),
@@ -293,7 +293,7 @@ Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) 
 
 Status start_endpoint(state::Cluster& cluster, const std::string& name, bool take_over,
                       control::CacheStartOptions cache_options) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, prepare_endpoint(cluster, name));
   if (take_over && !endpoint.is_primary()) {
     return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
                 fmt::format("Create a read-write endpoint with 'helium endpoint create NAME --branch-name {}', and "
@@ -310,7 +310,7 @@ Status start_all_endpoints(state::Cluster& cluster) {
   // The name of the primary endpoint to start on each branch: the one that ran last, or else the first by name.
   std::map<TimelineId, std::string> chosen;
   std::vector<std::string> names;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (!endpoint.is_primary()) {
       names.push_back(endpoint.name);
       continue;
@@ -323,7 +323,7 @@ Status start_all_endpoints(state::Cluster& cluster) {
   }
   if (chosen.empty() && names.empty())
     return fail(ErrorCode::kNotFound, "there are no endpoints", "Create one with 'helium endpoint create NAME'.");
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (!endpoint.is_primary()) continue;
     const std::string& other = chosen.at(endpoint.timeline);
     if (other != endpoint.name)
@@ -336,7 +336,7 @@ Status start_all_endpoints(state::Cluster& cluster) {
 }
 
 Status stop_endpoint(state::Cluster& cluster, const std::string& name, node::StopMode mode, bool destroy) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::load_endpoint(cluster, name));
   const auto stop = [&] {
     // Save the PostgreSQL roles in control.db while the server can still be queried. A later restore of the branch
     // keeps the current passwords, including those that were changed in SQL.
@@ -345,13 +345,13 @@ Status stop_endpoint(state::Cluster& cluster, const std::string& name, node::Sto
   };
   if (destroy) {
     // Ignore an unclean stop. It only loses the contents of unlogged tables, which are about to be removed anyway.
-    if (const Status stopped = stop(); !stopped && stopped.error().code != control::kUncleanStop) return stopped;
-    HELIUM_ASSIGN(const control::Endpoint current, control::load_endpoint(cluster, name));
+    if (const Status stopped = stop(); !stopped && stopped.error().code != kUncleanStop) return stopped;
+    HELIUM_ASSIGN(const state::Endpoint current, control::load_endpoint(cluster, name));
     return destroy_stopped_endpoint(cluster, current);
   }
   return control::run_process_command(cluster, endpoint, {control::StepKind::kSuspend}, [&]() -> Status {
     const Status stopped = stop();
-    if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+    if (!stopped && stopped.error().code != kUncleanStop) return stopped;
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load(endpoint.tenant));
     HELIUM_TRY(control::clear_autostart(cluster, name));
@@ -361,12 +361,12 @@ Status stop_endpoint(state::Cluster& cluster, const std::string& name, node::Sto
 
 Status restart_endpoint(state::Cluster& cluster, const std::string& name, node::StopMode mode,
                         control::CacheStartOptions cache_options) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, prepare_endpoint(cluster, name));
   // Unlike `endpoint stop`, a restart does not clear the endpoint's autostart flag. If the start below fails, the next
   // 'helium start' therefore tries to start the endpoint again.
   const auto restart = [&]() -> Status {
     const Status stopped = stop_launched_compute(cluster, endpoint, mode);
-    if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+    if (!stopped && stopped.error().code != kUncleanStop) return stopped;
     const Status started = control::start_one_endpoint(cluster, name, control::IfBranchInUse::kRefuse, cache_options);
     if (!started && !stopped) print_line("warning: {}", stopped.error().full_text());
     return started ? stopped : started;
@@ -379,7 +379,7 @@ Status restart_endpoint(state::Cluster& cluster, const std::string& name, node::
 // endpoints.
 Status check_endpoint_is_in(state::Cluster& cluster, const std::string& project, const std::string& name) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, project));
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
   if (name.empty() && cluster.config.tenants.size() > 1) {
     return fail(ErrorCode::kInvalid, fmt::format("--all covers all projects, but project '{}' is selected", project),
                 "Name an endpoint, or leave out --project and unset HELIUM_PROJECT.");
@@ -397,11 +397,11 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
   }
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (only && endpoint.tenant != *only) continue;
-    const control::ComputeState found = control::compute_state(cluster, endpoint);
+    const state::ComputeState found = control::compute_state(cluster, endpoint);
     const json lsn = listed_lsn(cluster, endpoint, found);
-    const std::string address = control::postgres_address(cluster, endpoint);
+    const std::string address = state::postgres_address(cluster, endpoint);
     const std::string state = control::describe_state(cluster, endpoint, found);
     rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name,
                     lsn.is_string() ? lsn.get<std::string>() : "-",
@@ -419,7 +419,7 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
                     {"settings", endpoint.settings},
                     {"status", state}});
     if (!cluster.config.has_network()) continue;
-    rows.back().insert(rows.back().begin() + 1, control::node_name_of(cluster.config, endpoint));
+    rows.back().insert(rows.back().begin() + 1, state::node_name_of(cluster.config, endpoint));
     list.back()["node"] = rows.back()[1];
   }
   if (as_json) {

@@ -6,8 +6,8 @@
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::admin {
 namespace {
@@ -15,11 +15,11 @@ namespace {
 using nlohmann::json;
 
 // Returns the status that the agent reports, if it responds, extended with fields from the cluster's state.
-json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+json status_of(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   const state::ClusterConfig& config = cluster.config;
-  const control::ComputeState state = control::compute_state(cluster, endpoint);
-  const bool may_respond = state != control::ComputeState::kStopped && state != control::ComputeState::kFenced &&
-                           state != control::ComputeState::kUnresponsive;
+  const state::ComputeState state = control::compute_state(cluster, endpoint);
+  const bool may_respond = state != state::ComputeState::kStopped && state != state::ComputeState::kFenced &&
+                           state != state::ComputeState::kUnresponsive;
   json status = try_parse_json(may_respond ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
   if (!status.is_object()) status = json::object();
   status.update({{"endpoint", endpoint.name},
@@ -28,7 +28,7 @@ json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint)
                  {"branch_name", endpoint.branch_name},
                  {"tenant_id", to_string(endpoint.tenant)},
                  {"timeline_id", to_string(endpoint.timeline)}});
-  status["node"] = control::node_name_of(config, endpoint);
+  status["node"] = state::node_name_of(config, endpoint);
   json& used = status["pageserver"];
   if (!used.is_object())
     used = {{"address", to_string(config.advertised_address(config.pageserver_of(endpoint.tenant)))}};
@@ -153,7 +153,7 @@ void print_endpoint_status(json status) {
 }  // namespace
 
 Status endpoint_status(state::Cluster& cluster, const std::string& name, bool as_json) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::load_endpoint(cluster, name));
   const json status = status_of(cluster, endpoint);
   if (as_json)
     print_line("{}", status.dump(2));

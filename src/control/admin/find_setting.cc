@@ -6,8 +6,8 @@
 
 #include "control/admin/commands.h"
 #include "control/core/endpoints/inherited_settings.h"
-#include "control/state/names.h"
-#include "control/state/suggest.h"
+#include "common/state/names.h"
+#include "control/store/suggest.h"
 
 namespace helium::admin {
 namespace {

@@ -1,7 +1,7 @@
 // Finds a setting by the name that a user has typed, and assigns it.
 #pragma once
 
-#include "control/state/settings/settings.h"
+#include "common/state/settings/settings.h"
 
 namespace helium::admin {
 

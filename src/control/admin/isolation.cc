@@ -9,8 +9,8 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/nodes/orders.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/isolation.h"
@@ -28,14 +28,14 @@ Status turn_isolation_on(state::ClusterConfig& config) {
 
 // Without sandboxes, PostgreSQL's user owns an endpoint's directory. The agent of a sandbox works there as root, so it
 // must find nothing that a tenant may have left.
-Status discard_local_files(state::Cluster& cluster, const control::Endpoint& listed) {
+Status discard_local_files(state::Cluster& cluster, const state::Endpoint& listed) {
   (void)control::save_observed_catalog(cluster, listed);  // The next start reads the roles and databases again.
   HELIUM_TRY(control::import_system_settings(cluster, listed));
   HELIUM_TRY(control::end_assignment(cluster, listed, /*removes_files=*/true));
   std::filesystem::remove_all(cluster.endpoint_files(listed.name).dir);
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(listed.tenant));
-  Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+  Result<state::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
   if (!endpoint) return endpoint.error().code == ErrorCode::kNotFound ? Status() : fail(endpoint.error());
   endpoint->pg_port = endpoint->http_port = 0;
   endpoint->has_fixed_ports = false;
@@ -47,9 +47,9 @@ Status discard_local_files(state::Cluster& cluster, const control::Endpoint& lis
 Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
   HELIUM_TRY(cluster.load());
-  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
   HELIUM_TRY(control::stop_computes(cluster, endpoints, node::StopMode::kFast, kIsolationStepTimeout));
-  for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
+  for (const state::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
   for (const state::NodeConfig& node : cluster.config.nodes) {  // Ending an assignment tolerates a silent node.
     if (node.id == cluster.config.own_node) continue;
     HELIUM_ASSIGN(const node::ComputeReply listed, control::list_computes_on(cluster, node, /*is_complete=*/false));
@@ -60,7 +60,7 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_ASSIGN(const std::vector<state::Document> stored, cluster.state().list_all(state::kEndpointKind));
     std::set<std::string> names;
-    for (const control::Endpoint& each : endpoints) names.insert(each.name);
+    for (const state::Endpoint& each : endpoints) names.insert(each.name);
     for (const state::Document& each : stored) {
       if (!names.contains(each.id))
         return fail(ErrorCode::kExists, fmt::format("endpoint '{}' is new or cannot be read", each.id),

@@ -13,21 +13,21 @@
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/names.h"
-#include "control/state/notice.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/names.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {
 
 // Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
-Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
-                                                         const state::TimelineConfig* branch = nullptr) {
-  std::vector<control::Endpoint> endpoints =
+Result<std::vector<state::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
+                                                       const state::TimelineConfig* branch = nullptr) {
+  std::vector<state::Endpoint> endpoints =
       control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()});
   HELIUM_TRY(control::stop_frozen(cluster, endpoints));
-  for (const control::Endpoint& endpoint : endpoints) {
+  for (const state::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
     return fail(ErrorCode::kInvalid,
                 fmt::format("endpoint '{}' is running on branch '{}' of tenant {}", endpoint.name, endpoint.branch_name,
@@ -270,7 +270,7 @@ Status restore_timeline(state::Cluster& cluster, const RestoreOptions& options) 
   HELIUM_ASSIGN(const control::Catalog replaced, control::load_catalog(cluster, old_id));
   if (!origin.catalog.roles.empty() || !replaced.roles.empty())
     HELIUM_TRY(control::store_current_catalog(cluster, {tenant_id, old_id}));
-  const std::vector<control::Endpoint> running =
+  const std::vector<state::Endpoint> running =
       control::running_among(cluster, control::endpoints_on(cluster, {tenant_id, old_id}));
   std::string backup;
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
@@ -284,7 +284,7 @@ Status restore_timeline(state::Cluster& cluster, const RestoreOptions& options) 
   };
   HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
   const state::TimelineConfig* restored = cluster.config.find_timeline({tenant_id, origin.spec.id});
-  for (const control::Endpoint& endpoint : running) {
+  for (const state::Endpoint& endpoint : running) {
     if (endpoint.mode != EndpointMode::kStatic)
       print_progress("endpoint {} was stopped. Its next client through the proxy starts it again.", endpoint.name);
   }

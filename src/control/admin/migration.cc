@@ -8,7 +8,7 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/migration.h"
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {

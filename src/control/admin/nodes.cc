@@ -13,7 +13,7 @@
 #include "control/admin/commands.h"
 #include "control/admin/nodes.h"
 #include "control/admin/text.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/controller/node_overview.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/nodes/join_tokens.h"
@@ -21,10 +21,10 @@
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
 #include "control/nodes/releases.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/notice.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -217,8 +217,8 @@ Status move_endpoint_to_node(state::Cluster& cluster, const std::string& endpoin
     const state::WaitNotice notice("the endpoint's transactions to end, and for its start");
     HELIUM_TRY(control::move_endpoint(cluster, endpoint, node.id));
   }
-  HELIUM_ASSIGN(const control::Endpoint moved, control::load_endpoint(cluster, endpoint));
-  print_line("Endpoint '{}' is on node '{}'.", endpoint, control::node_name_of(cluster.config, moved));
+  HELIUM_ASSIGN(const state::Endpoint moved, control::load_endpoint(cluster, endpoint));
+  print_line("Endpoint '{}' is on node '{}'.", endpoint, state::node_name_of(cluster.config, moved));
   return {};
 }
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "control/controller/node_overview.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::admin {
 

@@ -5,10 +5,10 @@
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
 #include "control/clients/timelines.h"
-#include "control/people/audit_log.h"
-#include "control/people/invitations.h"
-#include "control/people/sessions.h"
-#include "control/people/sso.h"
+#include "control/features/people/audit_log.h"
+#include "control/features/people/invitations.h"
+#include "control/features/people/sessions.h"
+#include "control/features/people/sso.h"
 
 namespace helium::admin {
 namespace {

@@ -11,8 +11,8 @@
 #include "control/clients/timelines.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::admin {
 namespace {
@@ -35,10 +35,9 @@ Status rebuild_timeline(state::Cluster& cluster, const std::string& branch_name,
   const std::vector<const state::TimelineConfig*> branches = branch_and_descendants(*tenant, *root);
   for (const state::TimelineConfig* branch : branches)
     HELIUM_TRY(control::stop_frozen(cluster, control::endpoints_on(cluster, {tenant->id, branch->id})));
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
     for (const state::TimelineConfig* branch : branches)
-      if (endpoint.timeline == branch->id &&
-          control::compute_state(cluster, endpoint) == control::ComputeState::kRunning)
+      if (endpoint.timeline == branch->id && control::compute_state(cluster, endpoint) == state::ComputeState::kRunning)
         return fail(ErrorCode::kInvalid,
                     fmt::format("cannot rebuild while endpoint '{}' is running on branch '{}'", endpoint.name,
                                 branch->branch_name),

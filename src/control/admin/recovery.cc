@@ -5,7 +5,7 @@
 
 #include "common/base/output.h"
 #include "control/admin/commands.h"
-#include "control/backup/restore_record.h"
+#include "control/features/backup/restore_record.h"
 #include "control/clients/timelines.h"
 #include "control/restore/branch_recovery.h"
 

@@ -8,7 +8,7 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/command_operations.h"
 #include "control/core/operations/migration.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::admin {
 
@@ -36,8 +36,8 @@ Status finish_start(state::Cluster& cluster, bool with_endpoints) {
     print_progress("warning: {}", message);
   if (!with_endpoints) return first_error;
   std::vector<std::string> autostart_names;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (!control::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
+    if (!state::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
     // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
     // is not allowed to start, for example because it is disabled.
     if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))

@@ -5,8 +5,8 @@
 #include "control/admin/commands.h"
 #include "control/admin/nodes.h"
 #include "control/core/safekeeper_change.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/work_lock.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/work_lock.h"
 
 namespace helium::admin {
 namespace {
@@ -15,9 +15,9 @@ namespace {
 // `excluded_port`, which is about to be used.
 Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t requested, uint16_t last,
                                         uint16_t excluded_port) {
-  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
   const auto user_of = [&](uint16_t port) -> std::optional<std::string> {
-    for (const control::Endpoint& endpoint : endpoints) {
+    for (const state::Endpoint& endpoint : endpoints) {
       if (port == endpoint.pg_port || port == endpoint.http_port) return "endpoint " + endpoint.name;
     }
     if (auto owner = state::port_owner(cluster.config, port)) return owner;

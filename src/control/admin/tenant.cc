@@ -18,8 +18,8 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/state/postgres_builds.h"
-#include "control/state/notice.h"
+#include "common/state/postgres_builds.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {

@@ -16,9 +16,9 @@
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
-#include "control/state/names.h"
-#include "control/state/work_lock.h"
-#include "node/daemons/leader/etcd_trust.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
+#include "control/election/etcd_trust.h"
 
 namespace helium::admin {
 
@@ -46,7 +46,7 @@ Status rotate_keys(state::Cluster& cluster) {
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
   print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   // This step is last, because the restart of etcd can end this node's leadership.
-  HELIUM_ASSIGN(const bool has_new_ca, node::replace_exposed_etcd_ca(cluster));
+  HELIUM_ASSIGN(const bool has_new_ca, election::replace_exposed_etcd_ca(cluster));
   if (has_new_ca)
     print_line("A removed node had the key of etcd's CA, so that CA was replaced too. The API pauses for some seconds "
                "while etcd restarts.");

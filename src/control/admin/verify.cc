@@ -17,9 +17,9 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/notice.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {
@@ -38,14 +38,14 @@ constexpr size_t kDifferencesShown = 10;
 struct Target {
   TenantTimelineId id;
   state::TimelineConfig branch;
-  std::optional<control::Endpoint> running;  // Set if the name refers to a running primary endpoint.
+  std::optional<state::Endpoint> running;  // Set if the name refers to a running primary endpoint.
 };
 
 Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options) {
   Target target;
-  std::optional<control::Endpoint> endpoint;
+  std::optional<state::Endpoint> endpoint;
   const Result<state::TenantConfig*> selected = clients::find_tenant(cluster.config, options.tenant_id);
-  for (const control::Endpoint& each : control::load_endpoints(cluster))
+  for (const state::Endpoint& each : control::load_endpoints(cluster))
     if (each.name == options.name && (options.tenant_id.empty() || (selected && each.tenant == (*selected)->id)))
       endpoint = each;
   const state::TenantConfig* tenant = nullptr;
@@ -62,7 +62,7 @@ Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options
       print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
                      "not its cache",
                      endpoint->name);
-    else if (control::compute_state(cluster, *endpoint) == control::ComputeState::kRunning)
+    else if (control::compute_state(cluster, *endpoint) == state::ComputeState::kRunning)
       target.running = endpoint;
   } else {
     HELIUM_ASSIGN(tenant, clients::find_tenant(cluster.config, options.tenant_id));
@@ -127,7 +127,7 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
 }
 
 // Runs the verification at the agent. The response arrives only at the end, so a second thread polls the progress.
-Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Result<json> verify_compute(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   std::atomic<bool> ended{false};
   // A hostile agent must not end the daemon with an exception on this thread.
   const std::future<void> watcher = std::async(std::launch::async, [&, receiver = output_receiver] {

@@ -2,16 +2,16 @@
 
 #include "control/api/access/authorize.h"
 #include "control/core/quotas.h"
-#include "control/people/attempt_limiter.h"
-#include "control/people/audit_log.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "control/features/people/attempt_limiter.h"
+#include "control/features/people/audit_log.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::api {
 namespace {
 
 TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
-  if (!id.starts_with("br-")) return control::find_endpoint_by_id(cluster, id).value_or(control::Endpoint()).tenant;
+  if (!id.starts_with("br-")) return control::find_endpoint_by_id(cluster, id).value_or(state::Endpoint()).tenant;
   return cluster.state().find_branch(id).value_or(TenantTimelineId()).tenant;
 }
 
@@ -53,7 +53,7 @@ void check_project_share(const state::Cluster& cluster, const state::TenantConfi
   if (2 * own.projects + others.projects > limit + 1 ||
       2 * own.stored_projects + others.stored_projects > control::kLimitFactorWithDeleted * limit + 1)
     reject_request(
-        control::kNotAllowed, "the organization has used up its share of the server's projects",
+        kNotAllowed, "the organization has used up its share of the server's projects",
         "Delete one first, wait until deleted ones are purged, or ask the server's operator to raise the limit.");
 }
 

@@ -21,9 +21,9 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/jwks_fetch.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/log_limiter.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/log_limiter.h"
 #include "control/admin/dispatch.h"
 
 namespace helium::api {
@@ -32,7 +32,7 @@ namespace {
 // Logs authentication and permission failures for auditing. Logs other errors only if they are server errors or have
 // details that the response omits.
 void log_failure(const Error& error, const RequestLogFields& request) {
-  static control::LogLimiter auth_failures(60), failures(600);
+  static LogLimiter auth_failures(60), failures(600);
   const control::HttpStatus status = control::http_status(error);
   const bool is_auth_failure =
       status == control::HttpStatus::kUnauthorized || status == control::HttpStatus::kForbidden;
@@ -67,10 +67,10 @@ http::Response serve_or_report_error(const std::string& peer,
   }
   log_failure(error, request);
   http::Response response{static_cast<int>(control::http_status(error)),
-                          control::json_text({{"code", error.code == control::kNoCapacity ? wire::kNoCapacityCode : ""},
-                                              {"message", control::public_text(error, request.id)},
-                                              {"request_id", request.id}})};
-  if (error.code == control::kTooManyRequests) response.headers.emplace_back("Retry-After", "1");
+                          json_text({{"code", error.code == kNoCapacity ? wire::kNoCapacityCode : ""},
+                                     {"message", control::public_text(error, request.id)},
+                                     {"request_id", request.id}})};
+  if (error.code == kTooManyRequests) response.headers.emplace_back("Retry-After", "1");
   return response;
 }
 
@@ -128,8 +128,8 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   const std::string idempotency_key = request.header("idempotency-key");
   std::string digest;
   if (!idempotency_key.empty()) {
-    digest = control::uuid_from_seed(
-        control::json_text({request.method, request.path, request.query, parse_body(request.body)}));
+    digest =
+        control::uuid_from_seed(json_text({request.method, request.path, request.query, parse_body(request.body)}));
     call.operation = {
         .id = control::uuid_from_seed(fmt::format("{}{} {}", call.key.id, call.key.user, idempotency_key)),
         .request_digest = digest};
@@ -139,7 +139,7 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   else if (!submit_operation(call, route))
     return false;
   if (call.operation.request_digest != digest)
-    reject_request(control::kNotAllowed, "this Idempotency-Key was already used for another request",
+    reject_request(kNotAllowed, "this Idempotency-Key was already used for another request",
                    "Use a new one for each distinct request.");
   log::info("a request submitted an operation", {{"operation", call.operation.id},
                                                  {"method", route.method},
@@ -158,7 +158,7 @@ void identify_caller(Call& call, const Route* route, const http::Request& reques
   call.key = authenticate_request(call.cluster, request, call.caller);
   log_fields.key_id = call.key.id;
   if (call.key.has_expired(state::unix_millis()))
-    reject_request(control::kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
+    reject_request(kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
 }
 
 http::Response run_route(Call& call, const Route& route, const http::Request& request) {
@@ -171,7 +171,7 @@ http::Response run_route(Call& call, const Route& route, const http::Request& re
   const json response = route.respond(call);
   audit_change(call, route);
   return {.status = response.is_null() ? 204 : route.status,
-          .body = response.is_null() ? "" : control::json_text(response),
+          .body = response.is_null() ? "" : json_text(response),
           .headers = call.response_headers};
 }
 
@@ -186,11 +186,11 @@ http::Response serve_command(Call& call, const http::Request& request, const jso
   call.request.route = fmt::format("{} {}", route.method, route.pattern);
   authorize(call, route.permission, {});
   if (request.path.size() == 4)
-    return {200, control::json_text(or_throw(admin::wait_for_command(request.path[3], call.body["interrupt"].flag())))};
+    return {200, json_text(or_throw(admin::wait_for_command(request.path[3], call.body["interrupt"].flag())))};
   const admin::CommandRequest command{call.body["name"].required().text(), body.value("arguments", json::object())};
-  if (!command.arguments.is_object()) reject_request(control::kInvalidRequest, "'arguments' must be an object");
+  if (!command.arguments.is_object()) reject_request(kInvalidRequest, "'arguments' must be an object");
   if (command.name == "store_settings" && call.key.id != 0)
-    reject_request(control::kPermissionDenied, "settings can be checked and changed only on the server");
+    reject_request(kPermissionDenied, "settings can be checked and changed only on the server");
   // The command's own audit entries do not name the key.
   call.audit_details["command"] = command.name;
   for (const auto& [position, argument] : command.arguments.items()) {
@@ -202,7 +202,7 @@ http::Response serve_command(Call& call, const http::Request& request, const jso
     }
   }
   if (call.key.id != 0) audit_change(call, route);
-  return {200, control::json_text(or_throw(admin::start_command(or_throw(call.engine.borrow_cluster()), command)))};
+  return {200, json_text(or_throw(admin::start_command(or_throw(call.engine.borrow_cluster()), command)))};
 }
 
 // With `is_operator`, the request needs no key and may do everything.
@@ -228,7 +228,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
       if (!is_operator) identify_caller(call, route, request, log_fields);
       call.request = log_fields;
       // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
-      query = parse_json(control::json_text(request.query));
+      query = parse_json(json_text(request.query));
       body = parse_body(request.body);
       if (route != nullptr) return run_route(call, *route, request);
       if (is_command_request(request) && console_origin.empty()) return serve_command(call, request, body);
@@ -237,8 +237,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
       throw;
     }
     // Do not reword this message. API clients match its text to detect an unsupported feature.
-    reject_request(control::kObjectNotFound,
-                   "this route does not exist on this server: docs/guides/api.md lists those that do");
+    reject_request(kObjectNotFound, "this route does not exist on this server: docs/guides/api.md lists those that do");
   });
 }
 
@@ -250,7 +249,7 @@ http::Response check_large_request(control::Engine& engine, const http::Request&
     call.caller.console_origin = console_origin;
     const Route* route = find_route(request, call);
     if (route == nullptr || !accepts_large_body(route->method, route->pattern))
-      return {413, control::json_text({{"code", ""}, {"message", "the body of this request may have at most 64 kB"}})};
+      return {413, json_text({{"code", ""}, {"message", "the body of this request may have at most 64 kB"}})};
     log_fields.route = fmt::format("{} {}", route->method, route->pattern);
     try {
       call.request = log_fields;
@@ -296,8 +295,7 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
   return serve_or_report_error("the proxy", [&](RequestLogFields& log_fields) -> http::Response {
     const std::string action = request.method == "POST" && request.path.size() == 1 ? request.path[0] : "";
     if (action != "wake" && action != "redeem" && action != "recheck" && action != "refresh_keys")
-      reject_request(control::kObjectNotFound,
-                     "this socket accepts only POST /wake, /redeem, /recheck and /refresh_keys");
+      reject_request(kObjectNotFound, "this socket accepts only POST /wake, /redeem, /recheck and /refresh_keys");
     const json body = parse_body(request.body);
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const Input input(&body, "");
@@ -310,7 +308,7 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     if (action != "wake") {
       log_fields.route = action;
       Call call{{engine, *cluster, {}, {}, {nullptr, ""}, input}};
-      if (action == "redeem") return {200, control::json_text(redeem_sql_ticket(call))};
+      if (action == "redeem") return {200, json_text(redeem_sql_ticket(call))};
       recheck_sql_grant(call);
       return {200, "{}"};
     }
@@ -319,12 +317,12 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     const control::RequestShares::Slot slot = admit_wake(*cluster, id);
     const clients::PointInTime moment{input["lsn"].text(), input["timestamp"].text()};
     if (id.starts_with("br-"))
-      return {200, control::json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};
-    const Result<control::Endpoint> found = control::find_endpoint_by_id(*cluster, id);
+      return {200, json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};
+    const Result<state::Endpoint> found = control::find_endpoint_by_id(*cluster, id);
     or_throw(control::check_route_is_ready(*cluster, id, found));
-    const control::Endpoint endpoint = or_throw(found);
+    const state::Endpoint endpoint = or_throw(found);
     or_throw(control::wake_endpoint(*cluster, endpoint.name));
-    return {200, control::json_text({{"folder", endpoint.name}})};
+    return {200, json_text({{"folder", endpoint.name}})};
   });
 }
 

@@ -4,7 +4,7 @@
 #include "control/api/access/authorize.h"
 #include "control/api/admission.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 
@@ -12,7 +12,7 @@ state::TenantConfig& Call::project(bool include_deleted) {
   const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path["project"]) : operation.tenant;
   state::TenantConfig* tenant = id ? cluster.config.find_tenant(*id) : nullptr;
   if (!tenant || !role_in_project(*this, *tenant) || (tenant->project.deleted && !include_deleted))
-    reject_request(control::kObjectNotFound, "project not found");
+    reject_request(kObjectNotFound, "project not found");
   return *tenant;
 }
 
@@ -20,28 +20,28 @@ state::TimelineConfig& Call::any_branch(const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(project(), id);
   authorize(*this, Permission::kUseBranch, {.branch_id = id});
   if (timeline == nullptr || timeline->branch.is_history() || control::is_hidden_snapshot(timeline->branch))
-    reject_request(control::kObjectNotFound, "branch not found");
+    reject_request(kObjectNotFound, "branch not found");
   return *timeline;
 }
 
 state::TimelineConfig& Call::branch(const std::string& id) {
   state::TimelineConfig& timeline = any_branch(id);
-  if (!timeline.branch.is_listed()) reject_request(control::kObjectNotFound, "branch not found");
+  if (!timeline.branch.is_listed()) reject_request(kObjectNotFound, "branch not found");
   return timeline;
 }
 
-control::Endpoint Call::endpoint(const std::string& id) {
+state::Endpoint Call::endpoint(const std::string& id) {
   const TenantId tenant = project().id;
   // An endpoint of another project gets the same response as one that does not exist.
-  control::Endpoint found = control::find_endpoint_by_id(cluster, id).value_or(control::Endpoint());
-  if (found.tenant != tenant) reject_request(control::kObjectNotFound, "endpoint not found");
+  state::Endpoint found = control::find_endpoint_by_id(cluster, id).value_or(state::Endpoint());
+  if (found.tenant != tenant) reject_request(kObjectNotFound, "endpoint not found");
   branch(found.branch_id);
   return found;
 }
 
-control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
-  const std::vector<control::Endpoint> endpoints = endpoints_of(timeline);
-  if (const control::Endpoint* primary = control::primary_among(endpoints, timeline.id)) return *primary;
+state::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
+  const std::vector<state::Endpoint> endpoints = endpoints_of(timeline);
+  if (const state::Endpoint* primary = state::primary_among(endpoints, timeline.id)) return *primary;
   // An unfinished operation may be about to create the primary endpoint, so report the branch as busy in that case.
   // Replace the error's hint, which is written for the operator and not for API callers.
   if (const Status idle = control::check_not_busy(cluster, project().id, &timeline); !idle) {
@@ -49,7 +49,7 @@ control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
     error.hint = "Try again when it has finished.";
     or_throw(Status(fail(std::move(error))));
   }
-  reject_request(control::kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name),
+  reject_request(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name),
                  "Create one first.");
 }
 

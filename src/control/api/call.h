@@ -10,9 +10,9 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
 
 namespace helium::api {
 
@@ -23,12 +23,12 @@ struct Call : CallContext {
   state::TimelineConfig& branch() { return branch(path.at("branch")); }
   state::TimelineConfig& branch(const std::string& id);
   state::TimelineConfig& any_branch(const std::string& id);  // Also finds deleted branches and snapshots.
-  control::Endpoint endpoint(const std::string& id);
-  std::vector<control::Endpoint> endpoints_of(const state::TimelineConfig& timeline) {
+  state::Endpoint endpoint(const std::string& id);
+  std::vector<state::Endpoint> endpoints_of(const state::TimelineConfig& timeline) {
     return control::endpoints_on(cluster, {project(true).id, timeline.id});
   }
   // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.
-  control::Endpoint primary_of(const state::TimelineConfig& timeline);
+  state::Endpoint primary_of(const state::TimelineConfig& timeline);
 
   // Submits an operation. `plan` fills it in under the cluster lock, and may be called more than once.
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
@@ -85,12 +85,12 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
 bool is_api_setting(std::string_view name);
 // Throws if PostgreSQL would reject the endpoint's settings, or if they need too much shared memory. Call it within
 // submit().
-void check_settings(Call& call, control::Endpoint endpoint);
+void check_settings(Call& call, state::Endpoint endpoint);
 // Throws if the settings `after` need more shared memory than an endpoint may have, and more than `before` did.
 void check_shared_memory(const std::map<std::string, std::string>& before,
                          const std::map<std::string, std::string>& after);
 // Applies the options that are present in `input` and `pg_settings` to `endpoint`.
-void read_endpoint_options(const Input& input, const Input& pg_settings, control::Endpoint& endpoint);
+void read_endpoint_options(const Input& input, const Input& pg_settings, state::Endpoint& endpoint);
 // These functions return the name, or the default if it is absent. They throw if it is malformed or reserved.
 std::string read_role_name(const Input& name, const std::string& default_value = "");
 std::string read_database_name(const Input& name, const std::string& default_value = "");

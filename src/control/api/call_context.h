@@ -11,8 +11,8 @@
 #include "control/core/api_keys.h"
 #include "control/core/operations/engine.h"
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::api {
 
@@ -43,7 +43,7 @@ struct CallContext {
   // Rejects the request if the API key lacks permission. submit() calls it again under the cluster lock, because a
   // branch may have become protected since the first check.
   std::function<void()> check_permissions{};
-  std::vector<control::Endpoint> accepted_settings{};  // The endpoints whose settings PostgreSQL has accepted.
+  std::vector<state::Endpoint> accepted_settings{};  // The endpoints whose settings PostgreSQL has accepted.
   Caller caller{};
   std::map<std::string, std::string> audit_details{};  // What a handler adds to the request's audit entry. No secrets.
   std::string cookies{};                               // The request's Cookie header.

@@ -13,7 +13,7 @@
 #include <optional>
 #include <string>
 
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::api {
 

@@ -29,16 +29,16 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/housekeeper.h"
 #include "control/core/webhooks/events.h"
-#include "control/jobs/computes.h"
-#include "control/merges/merge_runner.h"
+#include "control/features/jobs/computes.h"
+#include "control/features/merges/merge_runner.h"
 #include "control/nodes/node_api.h"
 #include "control/nodes/route_feed.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/replica.h"
-#include "node/daemons/leader/election.h"
-#include "node/daemons/leader/forwarding.h"
-#include "node/daemons/leadership.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/etcd/replica.h"
+#include "control/election/election.h"
+#include "control/election/forwarding.h"
+#include "control/election/leadership.h"
 #include "control/core/operations/command_operations.h"
 #include "control/admin/protocol.h"
 #include "node/daemons/front.h"
@@ -67,7 +67,7 @@ class ControlMetrics {
   }
   // Adds `seconds` to the Prometheus counter of the endpoint's running time, and removes the counters of endpoints that
   // have not run for an hour. Only one thread may call it.
-  void record_running_time(const control::Endpoint& endpoint, double seconds) {
+  void record_running_time(const state::Endpoint& endpoint, double seconds) {
     auto& series = compute_seconds_.Add(
         {{"project", to_string(endpoint.tenant)}, {"branch", endpoint.branch_id}, {"endpoint", endpoint.id()}});
     series.Increment(seconds);
@@ -129,15 +129,15 @@ Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::
 void follow_until_elected(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
                           const DirWatch& dir) {
   log::info("control plane started as a follower");
-  while (!node::has_won_election()) {
+  while (!election::has_won_election()) {
     if (wait_for_stop(dir, 20ms) != 0) std::_Exit(0);
   }
   if (const Status prepared = prepare_to_lead(cluster, engine, route_feed, dir); !prepared) {
     log::warn("could not take over as the leader, so the control plane restarts", {{"error", prepared.error()}});
-    node::resign_leadership();
+    election::resign_leadership();
     std::_Exit(1);
   }
-  node::begin_serving_as_leader();
+  election::begin_serving_as_leader();
 }
 
 Status serve_cluster() {
@@ -165,24 +165,24 @@ Status serve_cluster() {
   control::ReconcilerQueue reconcilers(std::bind_front(&ThreadPool::submit, &reconciler_threads));
   controller::Controller placement(engine, reconcilers, node_reports, *metrics.registry);
   http::Server status(metrics.registry);
-  status.route("GET", "/v1/reconcilers", node::on_leader("reconcilers", [&](const http::Request&) {
-                 return http::Response{200, control::json_text(reconcilers.statuses())};
+  status.route("GET", "/v1/reconcilers", election::on_leader("reconcilers", [&](const http::Request&) {
+                 return http::Response{200, json_text(reconcilers.statuses())};
                }));
   placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
   nodes::RouteFeed route_feed(engine);
   route_feed.add_routes(status);
   add_endpoint_metrics_routes(status, engine);
-  node::add_leader_routes(status);
+  election::add_leader_routes(status);
   const bool is_replica = state::etcd::is_replica(cluster.dir());
-  HELIUM_TRY(node::start_election(cluster));
+  HELIUM_TRY(election::start_election(cluster));
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   if (!is_replica) HELIUM_TRY(prepare_to_lead(cluster, engine, route_feed, dir));
 
   std::atomic<int> active_requests = 0;
   const auto handler = [&](const char* name, auto* serve) {
-    return node::on_leader(name, [&, name, serve](const http::Request& request) {
+    return election::on_leader(name, [&, name, serve](const http::Request& request) {
       const auto begin = std::chrono::steady_clock::now();
       ++active_requests;
       const uint64_t routes_before = route_feed.position();
@@ -199,7 +199,7 @@ Status serve_cluster() {
     return request.path == std::vector<std::string>{"status"} ? serve_admin(engine, request) : forwarded(request);
   };
   const auto make_error = [](int code, const std::string& message) {
-    return http::Response{code, control::json_text({{"code", ""}, {"message", message}})};
+    return http::Response{code, json_text({{"code", ""}, {"message", message}})};
   };
   const http::Limits limits{.max_connections = 2 * kRequestThreads, .max_workers = kRequestThreads};
   // The leader authenticates the sender of a large body, and the node that receives the body counts its memory.
@@ -207,7 +207,7 @@ Status serve_cluster() {
   const auto with_large_bodies = [&](const char* name, auto* serve, auto* check) {
     http::BasicServer::Options options{handler(name, serve), make_error, {}, {}, limits};
     options.limits.max_large_body_bytes = kLargeBodyBytesMax;
-    const http::Server::Handler check_on_leader = node::on_leader(
+    const http::Server::Handler check_on_leader = election::on_leader(
         std::string(name) + " body", [&engine, check](const http::Request& request) { return check(engine, request); });
     options.admit_large_body = [&, check_on_leader](const http::Request& request,
                                                     uint64_t bytes) -> http::BasicServer::BodyAdmission {
@@ -280,7 +280,7 @@ Status serve_cluster() {
   }
   for (int waits = 0; active_requests > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
   log::info("control plane is stopping", {{"open_operations", engine.counts().open}});
-  node::resign_leadership();
+  election::resign_leadership();
   std::_Exit(0);  // Do not join the threads, which may wait for storage for minutes.
 }
 

@@ -7,9 +7,9 @@
 #include "common/http/client.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/documents.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -18,7 +18,7 @@ namespace {
 Result<http::Response> list_scrape_targets(control::Engine& engine, const std::string& address) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
   nlohmann::json targets = nlohmann::json::array();
-  for (const control::Endpoint& endpoint : control::running_endpoints(*cluster)) {
+  for (const state::Endpoint& endpoint : control::running_endpoints(*cluster)) {
     targets.push_back({{"targets", nlohmann::json::array({address})},
                        {"labels",
                         {{"__metrics_path__", "/metrics/endpoints/" + endpoint.id()},
@@ -26,12 +26,12 @@ Result<http::Response> list_scrape_targets(control::Engine& engine, const std::s
                          {"branch", endpoint.branch_id},
                          {"endpoint", endpoint.id()}}}});
   }
-  return http::Response{200, control::json_text(targets)};
+  return http::Response{200, json_text(targets)};
 }
 
 Result<http::Response> relay_agent_metrics(control::Engine& engine, const std::string& id) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::find_endpoint_by_id(*cluster, id));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::find_endpoint_by_id(*cluster, id));
   // A suspension is no failure of the scrape.
   std::string text = "helium_compute_up 0\n";
   if (control::find_compute(*cluster, endpoint) && !control::is_frozen_on_its_node(*cluster, endpoint)) {

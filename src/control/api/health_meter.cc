@@ -4,7 +4,7 @@
 
 #include "control/clients/health_check.h"
 #include "control/clients/recovery_point.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 
 namespace helium::api {
 namespace {

@@ -8,8 +8,8 @@
 #include <map>
 
 #include "control/clients/health_check.h"
-#include "control/state/cluster.h"
-#include "control/state/tenants/tenant_watch.h"
+#include "control/store/cluster.h"
+#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::api {
 

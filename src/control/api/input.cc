@@ -10,7 +10,7 @@
 namespace helium::api {
 
 void Input::reject(std::string_view problem, std::string hint) const {
-  reject_request(control::kInvalidRequest, fmt::format("{} {}", path_, problem), std::move(hint));
+  reject_request(kInvalidRequest, fmt::format("{} {}", path_, problem), std::move(hint));
 }
 
 Input Input::operator[](const std::string& field) const {
@@ -98,13 +98,13 @@ json parse_body(std::string_view text) {
   // A callback of the parser could check this too, but makes it take quadratic time.
   constexpr size_t kDepthMax = 16;
   const JsonShape shape = measure_json(text);
-  if (shape.depth > kDepthMax) reject_request(control::kInvalidRequest, "the request body is nested too deeply");
+  if (shape.depth > kDepthMax) reject_request(kInvalidRequest, "the request body is nested too deeply");
   // A parsed value takes about 100 bytes, so a large body of tiny values would exceed its share of memory many times.
   constexpr size_t kValuesInAnyBody = 64 << 10, kBytesPerValueMin = 10;
   if (shape.values > std::max(kValuesInAnyBody, text.size() / kBytesPerValueMin))
-    reject_request(control::kInvalidRequest, "the request body has too many values");
+    reject_request(kInvalidRequest, "the request body has too many values");
   json body = text.empty() ? json::object() : try_parse_json(text);
-  if (!body.is_object()) reject_request(control::kInvalidRequest, "the request body is not a valid JSON object");
+  if (!body.is_object()) reject_request(kInvalidRequest, "the request body is not a valid JSON object");
   return body;
 }
 

@@ -10,7 +10,7 @@ void read_or_reject(const auto& read) {
   try {
     read();
   } catch (const helium::Error& error) {
-    CHECK(error.code == helium::control::kInvalidRequest);
+    CHECK(error.code == helium::kInvalidRequest);
   }
 }
 

@@ -1,6 +1,6 @@
 #include "control/api/large_bodies.h"
 
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 
@@ -17,7 +17,7 @@ Result<std::shared_ptr<void>> LargeBodyBudget::reserve(const std::string& owner,
     const uint64_t share = (used == bytes_by_owner_.end() ? 0 : used->second) + bytes;
     const uint64_t reserved = share > kSmallShareBytesMax ? kLargeBodyBytesMax : 0;
     if (share > kLargeBodyBytesMax || total_bytes_ + bytes + reserved > kLargeBodiesBytesMax) {
-      return fail(control::kTooManyRequests, "too many large requests are in progress",
+      return fail(kTooManyRequests, "too many large requests are in progress",
                   "Try again when some of them have finished.");
     }
     bytes_by_owner_[owner] += bytes;

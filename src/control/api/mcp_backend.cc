@@ -18,11 +18,11 @@
 #include "control/core/computes/endpoint_sockets.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
-#include "control/mcp/protocol.h"
-#include "control/merges/merge_store.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/log_limiter.h"
+#include "control/features/mcp/protocol.h"
+#include "control/features/merges/merge_store.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/log_limiter.h"
 
 namespace helium::api {
 namespace {
@@ -37,17 +37,17 @@ constexpr const char* kIsSuperuserQuery =
 // Applies the proxy's rules for a login, because the tools connect to the compute's socket directly.
 void check_route_admits(const state::Cluster& cluster, const json& login, const std::string& peer) {
   const Result<std::string> text = read_text_file(cluster.dir() / wire::kRoutesDir / (login.value("id", "") + ".json"));
-  if (!text) reject_request(control::kNotAllowed, "the branch has no endpoint", "Create one first.");
+  if (!text) reject_request(kNotAllowed, "the branch has no endpoint", "Create one first.");
   const wire::Route route = or_throw(wire::parse_route(*text));
   const Result<wire::IpRange> address = wire::parse_ip_range(peer);
   if (!route.allowed_ips.empty() && !(address && route.allows(address->first)))
-    reject_request(control::kPermissionDenied, "your address is not in the project's list of allowed addresses");
-  if (route.disabled) reject_request(control::kNotAllowed, "the branch's endpoint is disabled");
+    reject_request(kPermissionDenied, "your address is not in the project's list of allowed addresses");
+  if (route.disabled) reject_request(kNotAllowed, "the branch's endpoint is disabled");
   if (route.tokens.passwords.contains(login.value("role", "")))
-    reject_request(control::kPermissionDenied, "this role accepts only logins with a token", "Choose another role.");
+    reject_request(kPermissionDenied, "this role accepts only logins with a token", "Choose another role.");
 }
 
-control::Endpoint wake_for_login(state::Cluster& cluster, const json& login) {
+state::Endpoint wake_for_login(state::Cluster& cluster, const json& login) {
   const std::string id = login.value("id", "");
   const std::string name = id.starts_with("br-")
                                ? or_throw(control::wake_point_in_time(cluster, id, {login.value("lsn", ""), ""}))
@@ -67,15 +67,14 @@ Result<Fd> connect_to_socket(const std::shared_ptr<const control::SocketDir>& so
 
 // Returns kInvalid, with a message for the caller, if another attempt would not help.
 Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const json& login) {
-  const control::Endpoint endpoint = wake_for_login(cluster, login);
+  const state::Endpoint endpoint = wake_for_login(cluster, login);
   HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
   // A point-in-time endpoint needs no password. Someone who may only read can control it, and could use the proof of
   // the password to log in to the primary.
   const std::string password = endpoint.is_point_in_time ? "" : login.value("password", "");
   const bool may_only_read = login.value("hides_secrets", "") == "on", is_isolated = cluster.config.isolation.enabled;
-  const auto connect =
-      std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
-                      control::socket_port(endpoint));
+  const auto connect = std::bind_front(
+      connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)), state::socket_port(endpoint));
   const auto log_in_as = [&](const std::string& role) {
     return mcp::SqlSession::log_in(connect, {role, login.value("database", ""), password, may_only_read});
   };
@@ -138,7 +137,7 @@ class ApiBackend final : public mcp::Backend {
                             .path = std::move(path),
                             .query = query,
                             .headers = {{"authorization", request_.header("authorization")}},
-                            .body = body.is_null() ? "" : control::json_text(body),
+                            .body = body.is_null() ? "" : json_text(body),
                             .peer = request_.peer});
   }
 
@@ -168,7 +167,7 @@ class ApiBackend final : public mcp::Backend {
         if (attempt == kMcpLoginAttempts) throw session.error();
       }
     } catch (const Error& error) {
-      static control::LogLimiter failures(60);
+      static LogLimiter failures(60);
       if (!control::is_public(error) && failures.admit(""))
         log::info("a tool could not open an SQL session", {{"error", error}});
       throw mcp::ToolError{control::public_text(error)};
@@ -203,8 +202,7 @@ class ApiBackend final : public mcp::Backend {
 };
 
 http::Response mcp_refusal(int status, const std::string& message, const char* header, const char* value) {
-  return {
-      .status = status, .body = control::json_text({{"code", ""}, {"message", message}}), .headers = {{header, value}}};
+  return {.status = status, .body = json_text({{"code", ""}, {"message", message}}), .headers = {{header, value}}};
 }
 
 }  // namespace
@@ -213,8 +211,7 @@ http::Response serve_mcp(control::Engine& engine, const http::Request& request, 
   if (request.method != "POST") return mcp_refusal(405, "this MCP server accepts only POST", "Allow", "POST");
   // The protocol requires this check, against DNS rebinding.
   if (!request.header("origin").empty())
-    return {403,
-            control::json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
+    return {403, json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
   // The log begins with the first request, because until then another control node may have served the tools.
   static mcp::StatementLog statements(state::unix_millis());
   ApiBackend backend(serve, engine, request, statements);

@@ -7,13 +7,13 @@
 #include "control/api/handlers/schedules.h"
 #include "control/api/health_meter.h"
 #include "control/api/storage_meter.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/core/safekeeper_repair.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/unit_meter.h"
 #include "control/core/webhooks/dispatcher.h"
-#include "control/jobs/computes.h"
-#include "control/merges/merge_runner.h"
+#include "control/features/jobs/computes.h"
+#include "control/features/merges/merge_runner.h"
 #include "control/nodes/node_api.h"
 
 namespace helium::api {

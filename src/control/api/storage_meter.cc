@@ -4,7 +4,7 @@
 
 #include "control/clients/storage_api.h"
 #include "control/core/computes/assignments.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {
@@ -49,12 +49,12 @@ void StorageMeter::update_series(const state::Cluster& cluster) {
 }
 
 void StorageMeter::measure(const state::Cluster& cluster) {
-  const std::vector<control::Endpoint> running = control::running_endpoints(cluster);
+  const std::vector<state::Endpoint> running = control::running_endpoints(cluster);
   const auto now = std::chrono::steady_clock::now();
   const MutexLock lock(mutex_);
   update_series(cluster);
   written_.clear();
-  for (const control::Endpoint& endpoint : running) {
+  for (const state::Endpoint& endpoint : running) {
     const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
     if (endpoint.is_primary() && series_.contains(id)) written_.insert(id);
   }

@@ -7,7 +7,7 @@
 #include <prometheus/registry.h>
 
 #include "control/core/shares/background_work.h"
-#include "control/state/tenants/tenant_watch.h"
+#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::api {
 

@@ -11,10 +11,10 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/units/unit_meter.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/records/log_limiter.h"
-#include "control/state/history_timelines.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/log_limiter.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -47,7 +47,7 @@ std::string port_suffix(const state::ProxyConfig& proxy) {
 // Writes an audit line for a revealed password. The rate of these lines is limited for each role separately, so that a
 // flood of requests for one password cannot hide the reveal of another.
 void log_password_reveal(Call& call, const std::string& role) {
-  static control::LogLimiter reveals(60);
+  static LogLimiter reveals(60);
   const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;
   const std::optional<uint64_t> dropped_lines =
       reveals.admit(fmt::format("{}{} {} {}", call.key.id, call.key.user, branch, role));
@@ -66,7 +66,7 @@ void log_password_reveal(Call& call, const std::string& role) {
   (void)people::append_audit_entry(call.cluster, entry);
 }
 
-json resources_view(const control::Endpoint& endpoint, const control::UnitMeter::Sample& sample) {
+json resources_view(const state::Endpoint& endpoint, const control::UnitMeter::Sample& sample) {
   const limits::GroupUsage& usage = sample.group.usage;
   const wire::ComputeUnits units{endpoint.api_settings.min_units, endpoint.api_settings.max_units};
   return {{"current_cu", sample.current_units(endpoint)},
@@ -152,16 +152,16 @@ json annotation_view(const state::Branch& branch) {
   return {{"object", {{"type", "console/branch"}, {"id", branch.id}}}, {"value", parse_body(branch.annotation)}};
 }
 
-json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints) {
+json endpoint_views(Call& call, const std::vector<state::Endpoint>& endpoints) {
   const state::ProxyConfig& proxy = call.cluster.config.proxy;
   json views = json::array();
-  for (const control::Endpoint& endpoint : endpoints) {
+  for (const state::Endpoint& endpoint : endpoints) {
     const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), endpoint.branch_id);
     if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time) continue;
-    const control::ApiSettings& service = endpoint.api_settings;
-    const control::ComputeState state = control::compute_state(call.cluster, endpoint);
-    const bool is_idle = state == control::ComputeState::kStopped || state == control::ComputeState::kFenced ||
-                         state == control::ComputeState::kFailed;
+    const state::ApiSettings& service = endpoint.api_settings;
+    const state::ComputeState state = control::compute_state(call.cluster, endpoint);
+    const bool is_idle = state == state::ComputeState::kStopped || state == state::ComputeState::kFenced ||
+                         state == state::ComputeState::kFailed;
     json& view = views.emplace_back(json{{"id", endpoint.id()},
                                          {"name", service.label.empty() ? endpoint.name : service.label},
                                          {"host", endpoint.id() + "." + proxy.domain + port_suffix(proxy)},
@@ -170,9 +170,9 @@ json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints)
                                          {"branch_id", endpoint.branch_id},
                                          {"region_id", kRegion},
                                          {"type", endpoint.is_primary() ? "read_write" : "read_only"},
-                                         {"current_state", is_idle                                     ? "idle"
-                                                           : state == control::ComputeState::kStarting ? "init"
-                                                                                                       : "active"},
+                                         {"current_state", is_idle                                   ? "idle"
+                                                           : state == state::ComputeState::kStarting ? "init"
+                                                                                                     : "active"},
                                          {"autoscaling_limit_min_cu", service.min_units},
                                          {"autoscaling_limit_max_cu", service.max_units},
                                          {"suspend_timeout_seconds", service.suspend_timeout_seconds},
@@ -245,11 +245,11 @@ json with_operation(const Call& call, const char* field, json view) {
   return {{field, std::move(view)}, {"operations", json::array({operation_view(call.operation)})}};
 }
 
-std::vector<control::Endpoint> planned_endpoints(const Call& call) {
-  std::vector<control::Endpoint> endpoints;
+std::vector<state::Endpoint> planned_endpoints(const Call& call) {
+  std::vector<state::Endpoint> endpoints;
   for (const control::Step& step : call.operation.steps) {
     if (step.kind != control::StepKind::kPutEndpoint) continue;
-    const control::Endpoint planned = or_throw(control::decode_endpoint(step.input));
+    const state::Endpoint planned = or_throw(state::decode_endpoint(step.input));
     endpoints.push_back(
         call.operation.is_open() ? planned : control::find_endpoint(call.cluster, step.endpoint).value_or(planned));
   }
@@ -257,9 +257,9 @@ std::vector<control::Endpoint> planned_endpoints(const Call& call) {
 }
 
 Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role) {
-  if (call.hides_passwords) return fail(control::kPermissionDenied, "the console did not ask for the password");
+  if (call.hides_passwords) return fail(kPermissionDenied, "the console did not ask for the password");
   if (call.new_password.empty() && role.sealed_password.empty())
-    return fail(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
+    return fail(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
                 "Reset the password to get a new one.");
   std::string password = call.new_password;
   if (password.empty()) {
@@ -270,7 +270,7 @@ Result<std::string> reveal_stored_password(Call& call, const std::string& name, 
   return password;
 }
 
-json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role,
+json connection_view(const Call& call, const state::Endpoint& endpoint, const std::string& role,
                      const std::string& password, const std::string& database, bool pooled) {
   const state::ProxyConfig& proxy = call.cluster.config.proxy;
   const std::string host = endpoint.id() + "." + proxy.domain, pooler_host = endpoint.id() + "-pooler." + proxy.domain;

@@ -3,8 +3,8 @@
 
 #include "control/api/call.h"
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
-#include "control/state/config.h"
+#include "common/state/endpoint.h"
+#include "common/state/config.h"
 
 namespace helium::api {
 
@@ -17,7 +17,7 @@ inline json branch_view(Call& call, const state::TimelineConfig& timeline) {
   return branch_views(call, {&timeline})[0];
 }
 json annotation_view(const state::Branch& branch);
-json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints);
+json endpoint_views(Call& call, const std::vector<state::Endpoint>& endpoints);
 json operation_view(const control::Operation& operation);
 // Replaces an error that can name tables or columns, for a caller who may not see schemas.
 inline constexpr const char* kHiddenError = "the reason is hidden from viewers and read-only keys";
@@ -29,12 +29,12 @@ json catalog_view(const state::TimelineConfig& timeline, const control::Catalog&
 // Returns {field: view, "operations": [the call's operation]}.
 json with_operation(const Call& call, const char* field, json view);
 // Returns the endpoints that the call's operation creates or changes, even if it has not reached those steps yet.
-std::vector<control::Endpoint> planned_endpoints(const Call& call);
+std::vector<state::Endpoint> planned_endpoints(const Call& call);
 
 // Returns the role's password and logs that it was revealed. Returns kPasswordNotStored if it is not stored.
 Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role);
 // Returns the connection string for the proxy, and its parts. An empty password is omitted from the string.
-json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role,
+json connection_view(const Call& call, const state::Endpoint& endpoint, const std::string& role,
                      const std::string& password, const std::string& database, bool pooled = false);
 
 // Adds the effective values to `settings`, which is a copy of the stored ones, and removes what the caller must not

@@ -22,8 +22,7 @@ TEST(OperationView, TheStatusFollowsTheSteps) {
 }
 
 TEST(OperationView, ShowsOnlyThePublicTextOfAnError) {
-  EXPECT_EQ(operation_view({.error = {control::kNotAllowed, "a rule", "secret", "Follow it."}})["error"],
-            "a rule. Follow it.");
+  EXPECT_EQ(operation_view({.error = {kNotAllowed, "a rule", "secret", "Follow it."}})["error"], "a rule. Follow it.");
   EXPECT_EQ(operation_view({.error = {ErrorCode::kIo, "secret", "secret", "Secret."}})["error"],
             "internal server error");
 }

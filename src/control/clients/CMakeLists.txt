@@ -1,1 +1,1 @@
-add_component(clients UNOPTIMIZED DEPS state node backup http object_store pg wire walclient FUZZED safekeeper_listing.cc)
+add_component(clients UNOPTIMIZED DEPS election backup http object_store pg wire walclient FUZZED safekeeper_listing.cc)

@@ -3,7 +3,7 @@
 
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

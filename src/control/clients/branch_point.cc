@@ -10,8 +10,8 @@
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
-#include "control/state/history_timelines.h"
-#include "control/state/notice.h"
+#include "control/store/history_timelines.h"
+#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {

@@ -14,7 +14,7 @@ struct PointInTime {
 };
 
 // Resolves `point_in_time` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL. A point
-// from before a recovery of the branch is on one of its history timelines (control/state/history_timelines.h).
+// from before a recovery of the branch is on one of its history timelines (control/store/history_timelines.h).
 Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& ancestor, const PointInTime& point_in_time);
 

@@ -6,7 +6,7 @@
 
 #include "common/base/threads/backoff.h"
 #include "control/clients/storage_api.h"
-#include "control/state/tenants/tenant_watch.h"
+#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::clients {
 namespace {

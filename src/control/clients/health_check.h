@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
-#include "control/state/config.h"
+#include "common/state/config.h"
 #include "control/clients/health.h"
 #include "control/clients/safekeeper_listing.h"
-#include "control/state/state_store.h"
+#include "control/store/state_store.h"
 
 namespace helium::clients {
 

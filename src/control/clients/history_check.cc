@@ -10,7 +10,7 @@
 #include "common/wire/quorum.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {

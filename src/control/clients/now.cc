@@ -7,7 +7,7 @@
 #include <set>
 #include <thread>
 
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 #include "control/clients/storage_api.h"
 #include "common/wire/quorum.h"
 

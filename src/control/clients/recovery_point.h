@@ -11,7 +11,7 @@
 
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

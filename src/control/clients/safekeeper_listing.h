@@ -9,7 +9,7 @@
 #include <string>
 
 #include "control/clients/health.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::clients {
 

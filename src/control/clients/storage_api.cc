@@ -13,8 +13,8 @@
 #include "common/http/client.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
-#include "control/state/names.h"
-#include "control/state/notice.h"
+#include "common/state/names.h"
+#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {

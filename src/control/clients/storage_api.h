@@ -15,7 +15,7 @@
 #include "common/base/lsn.h"
 #include "common/base/result.h"
 #include "common/wire/membership.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::clients {
 

@@ -4,7 +4,7 @@
 
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
-#include "control/state/etcd/marker_options.h"
+#include "control/store/etcd/marker_options.h"
 
 namespace helium::clients {
 

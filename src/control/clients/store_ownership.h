@@ -5,7 +5,7 @@
 #pragma once
 
 #include "common/base/result.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

@@ -9,15 +9,15 @@
 
 #include "common/base/output.h"
 #include "common/io/pg_platform.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/clients/storage_api.h"
-#include "control/state/names.h"
-#include "control/state/notice.h"
-#include "control/state/postgres_builds.h"
-#include "control/state/suggest.h"
-#include "control/state/work_lock.h"
+#include "common/state/names.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
+#include "control/store/suggest.h"
+#include "common/state/work_lock.h"
 
 namespace helium::clients {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

@@ -9,8 +9,8 @@
 #include "control/controller/observation.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/placement/move_history.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::controller {
 namespace {
@@ -111,7 +111,7 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
   const Millis now = monotonic_now();
   std::vector<placement::ComputeView> views;
   for (const auto& [name, assignment] : assignments) {
-    const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+    const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
     if (!endpoint) continue;
     placement::ComputeView& view = views.emplace_back(control::view_compute(cluster, records, *endpoint));
     view.node = assignment.node;
@@ -191,9 +191,9 @@ void ComputeController::attempt(state::Cluster& cluster, const ComputeMove& move
   attempts_[move.endpoint].is_running = true;
   lock.unlock();
   const Status done = control::perform_compute_move(cluster, move);
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, move.endpoint);
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, move.endpoint);
   // The endpoint is on another node than `move.to` if that one was full.
-  const bool has_moved = move.from != move.to && endpoint && control::node_of(cluster.config, *endpoint) != move.from;
+  const bool has_moved = move.from != move.to && endpoint && state::node_of(cluster.config, *endpoint) != move.from;
   if (has_moved || done) log::info("an endpoint has moved or started", {{"move", description}});
   metrics_.count_move(compute_move_name(move.kind), has_moved || done ? "finished" : "failed");
 

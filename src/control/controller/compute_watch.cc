@@ -16,8 +16,8 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/core/operations/operation_store.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::controller {
@@ -27,9 +27,9 @@ using control::Assignment;
 using node::ComputeAction;
 
 Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const node::ListedCompute& listed) {
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
   if (!endpoint && endpoint.error().code != ErrorCode::kNotFound) return fail(endpoint.error());
-  const control::Endpoint known = endpoint.value_or(control::Endpoint{.name = listed.name});
+  const state::Endpoint known = endpoint.value_or(state::Endpoint{.name = listed.name});
   control::AssignmentHost host = control::assignment_host(cluster, known);
   if (!endpoint) host.home = 0;
   if (listed.is_running) log::info("ending a compute that is no longer assigned", {{"endpoint", listed.name}});
@@ -37,15 +37,15 @@ Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node,
 }
 
 Status handle_stop(state::Cluster& cluster, const Assignment& assignment) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::find_endpoint(cluster, assignment.name));
+  HELIUM_ASSIGN(const state::Endpoint endpoint, control::find_endpoint(cluster, assignment.name));
   HELIUM_TRY(control::record_stop(cluster, endpoint));
   // Under the cluster lock, the list of roles that a suspended endpoint has saved cannot be read from another node.
-  return control::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
+  return state::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
 }
 
 // Returns true for an endpoint that `helium start` starts.
 bool starts_with_its_node(const state::Cluster& cluster, const std::string& name) {
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
   return endpoint && endpoint->autostart && endpoint->api_settings.effective_suspend_timeout_seconds() == 0 &&
          control::check_may_start(cluster, *endpoint);
 }
@@ -61,15 +61,15 @@ bool is_being_suspended(const state::Cluster& cluster, const Assignment& assignm
 }
 
 Status send_registration(state::Cluster& cluster, state::NodeId node, const std::string& name) {
-  const Result<control::Endpoint> before = control::find_endpoint(cluster, name);
+  const Result<state::Endpoint> before = control::find_endpoint(cluster, name);
   if (!before) return {};
   // A takeover needs the lock, so it must not be held during a wait for an agent that hangs.
-  if (control::compute_state(cluster, *before) == control::ComputeState::kUnresponsive)
+  if (control::compute_state(cluster, *before) == state::ComputeState::kUnresponsive)
     return fail(ErrorCode::kTimeout, "the agent does not respond");
   // The lock keeps these addresses from replacing those of a later start or failover.
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, before->timeline, Timeout(0)));
   HELIUM_TRY(cluster.refresh());
-  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, control::load_assignment(cluster, name));
   if (!endpoint || !assignment || assignment->node != node || assignment->timeline != to_string(endpoint->timeline))
     return {};
@@ -129,7 +129,7 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
       keep_first_error(first_error, end_unassigned_compute(cluster, node.id, listed));
       continue;
     }
-    const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+    const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
     if (endpoint && assignment->timeline != to_string(endpoint->timeline)) {
       HELIUM_TRY(cluster.refresh());
       keep_first_error(first_error, control::end_assignment_of_old_timeline(cluster, listed.name));
@@ -176,14 +176,14 @@ Status ComputeWatch::find_changed_registrations(state::Cluster& cluster) {
     } else if (document.kind == state::kTimelineKind) {
       const std::string timeline = document.id.substr(document.id.find('/') + 1);
       changed.insert({tenant, parse_timeline_id(timeline).value_or(TimelineId())});
-    } else if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, document.id)) {
+    } else if (const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, document.id)) {
       changed.insert({tenant, endpoint->timeline});  // The other endpoints of the timeline have its address.
     }
   }
   for (const TenantTimelineId& id : changed) {
-    for (const control::Endpoint& endpoint : control::endpoints_on(cluster, id)) {
+    for (const state::Endpoint& endpoint : control::endpoints_on(cluster, id)) {
       const MutexLock lock(mutex_);
-      unsent_[control::node_of(cluster.config, endpoint)].insert(endpoint.name);
+      unsent_[state::node_of(cluster.config, endpoint)].insert(endpoint.name);
     }
   }
   revision_ = changes.revision;

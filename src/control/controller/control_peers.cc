@@ -16,9 +16,9 @@
 #include "control/clients/placement/choice.h"
 #include "control/controller/observation.h"
 #include "control/nodes/control_health.h"
-#include "control/records/documents.h"
-#include "node/daemons/leader/election.h"
-#include "node/daemons/leadership.h"
+#include "control/store/documents.h"
+#include "control/election/election.h"
+#include "control/election/leadership.h"
 
 namespace helium::controller {
 
@@ -79,7 +79,7 @@ Result<std::vector<state::NodeId>> ControlPeers::load_voters(const state::Cluste
 }
 
 Status ControlPeers::poll(const state::Cluster& cluster, const OnOpinions& on_opinions) {
-  if (!node::has_won_election()) return {};
+  if (!election::has_won_election()) return {};
   std::set<state::NodeId> responded;
   for (auto each = requests_.begin(); each != requests_.end();) {
     const bool has_ended = each->second.wait_for(Timeout(0)) == std::future_status::ready;
@@ -101,7 +101,7 @@ Status ControlPeers::poll(const state::Cluster& cluster, const OnOpinions& on_op
   HELIUM_ASSIGN(std::set<state::NodeId> voters, load_stored_voters(cluster));
   if (std::ranges::includes(voters, responded)) return {};
   voters.merge(responded);
-  return cluster.state().put({{clients::kPlacementKind, kVotersId, "", control::json_text(voters)}});
+  return cluster.state().put({{clients::kPlacementKind, kVotersId, "", json_text(voters)}});
 }
 
 void ControlPeers::publish_metrics(const state::ClusterConfig& config, const nodes::NodeReports& reports) {
@@ -114,9 +114,9 @@ void ControlPeers::publish_metrics(const state::ClusterConfig& config, const nod
     auto& family = prometheus::BuildGauge().Name("helium_control_" + name).Help(help).Register(registry_);
     family.Add({}).Set(static_cast<double>(value));
   };
-  set("is_leader", "1 if this control node is the leader", node::is_leader());
+  set("is_leader", "1 if this control node is the leader", election::is_leader());
   set("has_leader", "1 if this control node knows of a leader",
-      node::is_leader() || (!node::has_lost_majority() && node::known_leader()));
+      election::is_leader() || (!election::has_lost_majority() && election::known_leader()));
   set("control_nodes", "Number of control nodes", health.count);
   set("control_nodes_up", "Number of control nodes that work", health.working());
   set("majority_at_risk", "1 if a control node has failed, and another failure would stop the control plane",

@@ -15,7 +15,7 @@
 
 #include "control/nodes/node_reports.h"
 #include "control/placement/detector.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::controller {
 

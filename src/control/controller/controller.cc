@@ -10,9 +10,9 @@
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
 #include "control/core/computes/assignments.h"
-#include "control/records/endpoint.h"
-#include "node/daemons/leader/election.h"
-#include "node/daemons/leadership.h"
+#include "common/state/endpoint.h"
+#include "control/election/election.h"
+#include "control/election/leadership.h"
 
 namespace helium::controller {
 namespace {
@@ -77,7 +77,7 @@ void Controller::add_routes(http::Server& server) {
   server.route("GET", kOpinionsPath,
                [this](const http::Request&) { return http::Response{200, encode_opinions(detector().opinions())}; });
   restarts_.add_routes(server);
-  server.route("GET", "/v1/placement", node::on_leader("placement", [this](const http::Request&) {
+  server.route("GET", "/v1/placement", election::on_leader("placement", [this](const http::Request&) {
                  return http::Response{200, node::encode_message(status())};
                }));
 }
@@ -103,7 +103,7 @@ Status Controller::detect(state::Cluster& cluster) {
   peers_.publish_metrics(cluster.config, reports_);
   std::set<state::NodeId> candidates;
   for (const state::NodeId voter : voters) {
-    if (!node::should_avoid_leading(cluster, voter)) candidates.insert(voter);
+    if (!election::should_avoid_leading(cluster, voter)) candidates.insert(voter);
   }
   return peers_.poll(cluster, [this, candidates](state::NodeId node, placement::Millis requested_at,
                                                  std::vector<placement::Opinion> opinions) {
@@ -185,8 +185,7 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
                                  const placement::Policy& policy, const std::shared_ptr<const Survey>& survey) {
   Records records = *plan_state_.records;
   std::set<TenantTimelineId> running;
-  for (const control::Endpoint& each : control::running_endpoints(cluster))
-    running.insert({each.tenant, each.timeline});
+  for (const state::Endpoint& each : control::running_endpoints(cluster)) running.insert({each.tenant, each.timeline});
   placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
   std::map<TenantTimelineId, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {

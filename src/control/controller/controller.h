@@ -19,7 +19,7 @@
 #include "control/core/operations/engine.h"
 #include "control/placement/better_leader.h"
 #include "control/placement/move_history.h"
-#include "control/state/tenants/tenant_watch.h"
+#include "control/store/tenants/tenant_watch.h"
 #include "control/core/shares/reconciler_queue.h"
 
 namespace helium::controller {

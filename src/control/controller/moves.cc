@@ -7,7 +7,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -16,13 +16,13 @@
 #include "control/core/endpoints/fence.h"
 #include "control/core/operations/migration.h"
 #include "control/core/safekeeper_change.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/etcd/client.h"
-#include "control/state/keys.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/etcd/client.h"
+#include "control/store/keys.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/old_primaries.h"
-#include "control/state/etcd/replica.h"
+#include "control/store/etcd/replica.h"
 
 namespace helium::controller {
 namespace {
@@ -80,8 +80,8 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
 // A change can wait for an election (docs/protocols/membership.md). Without a primary, a fence provides one.
 Status hold_election_if_idle(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
-  const std::vector<control::Endpoint> running = control::running_among(cluster, control::endpoints_on(cluster, id));
-  if (node::is_primary_lock_held(cluster, id.timeline) || std::ranges::any_of(running, &control::Endpoint::is_primary))
+  const std::vector<state::Endpoint> running = control::running_among(cluster, control::endpoints_on(cluster, id));
+  if (node::is_primary_lock_held(cluster, id.timeline) || std::ranges::any_of(running, &state::Endpoint::is_primary))
     return {};
   return control::fence_timeline(cluster, id);
 }

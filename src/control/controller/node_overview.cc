@@ -7,7 +7,7 @@
 #include "common/http/client.h"
 #include "control/nodes/control_health.h"
 #include "control/nodes/releases.h"
-#include "control/state/names.h"
+#include "common/state/names.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::controller {

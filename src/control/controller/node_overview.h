@@ -7,7 +7,7 @@
 #include "control/core/computes/node_calls.h"
 #include "control/nodes/releases.h"
 #include "control/placement/status.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::controller {
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::controller {
 namespace {

@@ -5,7 +5,7 @@
 #include "common/base/text/fields.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/member_changes.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::controller {
 
@@ -14,7 +14,6 @@ HELIUM_FIELDS(Settings, replace_after_seconds, return_delay_seconds, failover_wi
 namespace {
 
 using clients::kPlacementKind;
-using control::json_text;
 using placement::Move;
 
 // A tenant owns the documents of these kinds. Their id is that of the timeline, or else that of the tenant.
@@ -53,7 +52,7 @@ Result<std::map<TenantTimelineId, Body>> load_owned(const state::Cluster& cluste
     if (document.id != document.owner) {
       HELIUM_ASSIGN(key.timeline, parse_timeline_id(document.id));
     }
-    HELIUM_ASSIGN(bodies[key], control::decode_document<Body>(kind, document.body));
+    HELIUM_ASSIGN(bodies[key], decode_document<Body>(kind, document.body));
   }
   return bodies;
 }

@@ -9,7 +9,7 @@
 #include <set>
 
 #include "control/placement/cluster_view.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 #include "node/endpoints/frozen_records.h"
 
 namespace helium::controller {

@@ -8,7 +8,7 @@
 
 #include "control/core/computes/assignments.h"
 #include "control/placement/cluster_view.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 #include "node/daemons/node_messages.h"
 #include "node/daemons/restart_messages.h"
 

@@ -10,8 +10,8 @@
 
 #include "common/base/log.h"
 #include "control/controller/restart_rules.h"
-#include "node/daemons/leadership.h"
-#include "node/daemons/stopping_nodes.h"
+#include "control/election/leadership.h"
+#include "control/election/stopping_nodes.h"
 
 namespace helium::controller {
 namespace {
@@ -32,14 +32,14 @@ std::map<state::NodeId, node::NodeReport> recent_reports_of(const nodes::NodeRep
 
 void Restarts::add_routes(http::Server& server) {
   for (const char* path : {node::kPrepareStopPath, node::kCancelStopPath, node::kReadyPath}) {
-    const http::Server::Handler on_leader = node::on_leader(path, [this, path](const http::Request& request) {
+    const http::Server::Handler on_leader = election::on_leader(path, [this, path](const http::Request& request) {
       const Result<node::RestartResponse> response = serve(path, request);
       return response ? http::Response{200, node::encode_message(*response)} : http::error_response(response.error());
     });
     // A control node sends the request to itself first. It is not ready before its replica has caught up.
     const auto handler = [on_leader,
                           is_probe = std::string_view(path) == node::kReadyPath](const http::Request& request) {
-      if (is_probe && !node::has_current_state())
+      if (is_probe && !election::has_current_state())
         return http::Response{200, node::encode_message(node::RestartResponse{
                                        .blockers = {"a control node has not read the current state from etcd"}})};
       return on_leader(request);
@@ -50,18 +50,18 @@ void Restarts::add_routes(http::Server& server) {
 
 Status Restarts::mark_stopping_nodes(const state::Cluster& cluster, placement::ClusterView& view) {
   const MutexLock lock(list_mutex_);
-  std::vector<node::StoppingNode> stopping = node::load_stopping_nodes(cluster);
+  std::vector<election::StoppingNode> stopping = election::load_stopping_nodes(cluster);
   if (stopping.empty()) return {};
   const std::map<state::NodeId, node::NodeReport> reports = recent_reports_of(reports_);
-  const size_t ended = std::erase_if(stopping, [&](const node::StoppingNode& each) {
+  const size_t ended = std::erase_if(stopping, [&](const election::StoppingNode& each) {
     const auto viewed = std::ranges::find(view.nodes, each.node, &placement::NodeView::id);
     const bool has_restarted = reports.contains(each.node) && reports.at(each.node).started_at_ms != each.started_at_ms;
     return viewed == view.nodes.end() || viewed->health.is_down() || has_restarted ||
            state::unix_millis() > each.expires_at;
   });
   for (placement::NodeView& each : view.nodes)
-    each.is_stopping = std::ranges::count(stopping, each.id, &node::StoppingNode::node) > 0;
-  return ended > 0 ? node::store_stopping_nodes(cluster, stopping) : Status();
+    each.is_stopping = std::ranges::count(stopping, each.id, &election::StoppingNode::node) > 0;
+  return ended > 0 ? election::store_stopping_nodes(cluster, stopping) : Status();
 }
 
 void Restarts::publish(std::shared_ptr<const placement::ClusterView> view, const placement::PlacementStatus& status) {
@@ -100,26 +100,26 @@ Result<node::RestartResponse> Restarts::serve(std::string_view path, const http:
 Result<std::string> Restarts::begin_stop(const state::Cluster& cluster, const state::NodeConfig& node,
                                          int64_t started_at_ms) {
   const MutexLock lock(list_mutex_);
-  std::vector<node::StoppingNode> stopping = node::load_stopping_nodes(cluster);
+  std::vector<election::StoppingNode> stopping = election::load_stopping_nodes(cluster);
   const state::UnixMillis expires_at = state::unix_millis() + kPreparationLifetimeMs;
-  for (const node::StoppingNode& each : stopping) {
+  for (const election::StoppingNode& each : stopping) {
     const state::NodeConfig* const other = cluster.config.find_node(each.node);
     if (each.node == node.id && each.expires_at + kPreparationRenewalMs > expires_at) return "";
     if (each.node != node.id && other != nullptr && must_stop_in_turn(node, *other))
       return fmt::format("node '{}' stops first", other->name);
   }
-  if (std::erase_if(stopping, [&](const node::StoppingNode& each) { return each.node == node.id; }) == 0)
+  if (std::erase_if(stopping, [&](const election::StoppingNode& each) { return each.node == node.id; }) == 0)
     log::info("a node prepares to stop", {{"node", node.name}});
   stopping.push_back({node.id, started_at_ms, expires_at});
-  HELIUM_TRY(node::store_stopping_nodes(cluster, stopping));
+  HELIUM_TRY(election::store_stopping_nodes(cluster, stopping));
   return "";
 }
 
 Status Restarts::cancel_stop(const state::Cluster& cluster, state::NodeId id) {
   const MutexLock lock(list_mutex_);
-  std::vector<node::StoppingNode> stopping = node::load_stopping_nodes(cluster);
-  const size_t ended = std::erase_if(stopping, [id](const node::StoppingNode& each) { return each.node == id; });
-  return ended > 0 ? node::store_stopping_nodes(cluster, stopping) : Status();
+  std::vector<election::StoppingNode> stopping = election::load_stopping_nodes(cluster);
+  const size_t ended = std::erase_if(stopping, [id](const election::StoppingNode& each) { return each.node == id; });
+  return ended > 0 ? election::store_stopping_nodes(cluster, stopping) : Status();
 }
 
 }  // namespace helium::controller

@@ -6,7 +6,7 @@
 
 #include "control/clients/secondaries.h"
 #include "control/core/computes/assignments.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::controller {
 namespace {
@@ -62,7 +62,7 @@ Status report_used_tenants(const state::ClusterConfig& config, const Records& re
 }  // namespace
 
 std::set<TenantId> SecondaryOrders::take_used_tenants(const state::Cluster& cluster) {
-  for (const control::Endpoint& each : control::running_endpoints(cluster)) used_.insert(each.tenant);
+  for (const state::Endpoint& each : control::running_endpoints(cluster)) used_.insert(each.tenant);
   const auto now = std::chrono::steady_clock::now();
   if (now - use_reported_at_ < kUseReportInterval) return {};
   use_reported_at_ = now;

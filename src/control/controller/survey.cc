@@ -4,7 +4,7 @@
 #include <future>
 #include <utility>
 
-#include "control/state/tenants/tenant_watch.h"
+#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::controller {
 namespace {

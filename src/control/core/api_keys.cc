@@ -8,8 +8,8 @@
 #include "common/io/durable_file.h"
 #include "control/core/branch_rules.h"
 #include "control/core/public_error.h"
-#include "control/records/documents.h"
-#include "control/state/names.h"
+#include "control/store/documents.h"
+#include "common/state/names.h"
 
 namespace helium::control {
 

@@ -2,7 +2,7 @@
 // itself is shown once.
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "control/state/history_timelines.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::control {
 namespace {

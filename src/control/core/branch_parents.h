@@ -6,7 +6,7 @@
 // difference (docs/decisions/0042-parents-after-a-restore.md).
 #pragma once
 
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 

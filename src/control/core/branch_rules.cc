@@ -6,10 +6,10 @@
 #include <set>
 
 #include "control/core/hidden_snapshots.h"
-#include "control/records/endpoint.h"
-#include "control/records/error_codes.h"
-#include "control/state/history_timelines.h"
-#include "control/state/names.h"
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
+#include "control/store/history_timelines.h"
+#include "common/state/names.h"
 
 namespace helium::control {
 namespace {
@@ -112,7 +112,7 @@ Status check_may_start(const state::TenantConfig& tenant, const state::TimelineC
     return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
   if (timeline.branch.is_history())
     return refuse_branch(timeline, "only has the history from before a recovery, and cannot run an endpoint");
-  if (timeline.branch.is_snapshot() && !is_rehearsal_id(timeline.branch.id))
+  if (timeline.branch.is_snapshot() && !state::is_rehearsal_id(timeline.branch.id))
     return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
                          "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};

@@ -9,7 +9,7 @@
 
 #include <string_view>
 
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 
@@ -17,7 +17,7 @@ namespace helium::control {
 inline constexpr std::string_view kMergeSnapshotPrefix = "snap-merge";
 
 inline bool is_hidden_snapshot(const state::Branch& branch) {
-  return branch.id.starts_with(kMergeSnapshotPrefix) || is_rehearsal_id(branch.id);
+  return branch.id.starts_with(kMergeSnapshotPrefix) || state::is_rehearsal_id(branch.id);
 }
 
 }  // namespace helium::control

@@ -6,8 +6,8 @@
 #include "control/core/operations/engine.h"
 #include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
-#include "control/records/endpoint.h"
-#include "control/state/tenants/tenant_watch.h"
+#include "common/state/endpoint.h"
+#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::control {
 

@@ -4,7 +4,7 @@
 // error, so the text of a lower layer cannot leak paths, addresses, log lines or the names of other projects.
 #pragma once
 
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -5,7 +5,7 @@
 
 #include <gtest/gtest.h>
 
-#include "control/records/log_limiter.h"
+#include "common/state/log_limiter.h"
 
 namespace helium::control {
 namespace {

@@ -6,7 +6,7 @@
 #include <set>
 
 #include "control/core/hidden_snapshots.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 namespace {
@@ -26,7 +26,7 @@ std::set<std::string> endpoint_names(const state::Cluster& cluster, const Tenant
                                      const std::vector<Operation>& open) {
   std::set<std::string> names;
   for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
-    if (!endpoint.is_point_in_time && !is_rehearsal_id(endpoint.branch_id)) names.insert(endpoint.name);
+    if (!endpoint.is_point_in_time && !state::is_rehearsal_id(endpoint.branch_id)) names.insert(endpoint.name);
   }
   for (const Operation& other : open) add_planned_endpoints(other, names);
   return names;

@@ -4,7 +4,7 @@
 #pragma once
 
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

@@ -10,9 +10,10 @@
 #include "control/clients/membership_host.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/frozen_endpoints.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/work_lock.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
+#include "control/store/keys.h"
 
 namespace helium::control {
 namespace {
@@ -57,6 +58,7 @@ Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
   if (node::find_daemon(daemon)) return {};
+  HELIUM_TRY(state::publish_trust(cluster));
   return node::start_daemons({std::move(daemon)});
 }
 

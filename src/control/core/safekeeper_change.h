@@ -11,7 +11,7 @@
 
 #include "common/base/result.h"
 #include "common/wire/membership.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -8,7 +8,7 @@
 #include "common/base/text/fields.h"
 #include "control/clients/lost_safekeeper.h"
 #include "control/core/safekeeper_change.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 namespace {

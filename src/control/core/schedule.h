@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "control/state/project.h"
+#include "common/state/project.h"
 
 namespace helium::control {
 

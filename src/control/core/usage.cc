@@ -3,8 +3,8 @@
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "control/clients/storage_api.h"
-#include "control/records/documents.h"
-#include "control/records/error_codes.h"
+#include "control/store/documents.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -1,7 +1,8 @@
 // Records the running time of endpoints by project and branch, for each UTC hour, day and month, and checks the quotas.
 #pragma once
 
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "node/daemons/leader/etcd_member.h"
+#include "control/election/etcd_member.h"
 
 namespace helium::nodes {
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::nodes {

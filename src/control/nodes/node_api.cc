@@ -9,18 +9,18 @@
 #include "common/auth/node_identity.h"
 #include "common/base/log.h"
 #include "common/io/pg_distribution.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
 #include "control/nodes/releases.h"
-#include "control/state/etcd/external.h"
-#include "control/state/keys.h"
-#include "node/daemons/leader/election.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/forwarding.h"
-#include "node/daemons/leadership.h"
+#include "control/store/etcd/external.h"
+#include "control/store/keys.h"
+#include "control/election/election.h"
+#include "control/election/etcd_member.h"
+#include "control/election/forwarding.h"
+#include "control/election/leadership.h"
 
 namespace helium::nodes {
 namespace {
@@ -105,7 +105,7 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
     node::JoinResponse response{.node = planned_id, .orders = {}, .pg_versions = needed_pg_versions(cluster.config)};
     response.orders.config = state::encode_config(planned);
     if (is_control && state::etcd::uses_external_etcd(cluster.dir())) {
-      HELIUM_ASSIGN(response.etcd_files, node::files_for_external_etcd(cluster));
+      HELIUM_ASSIGN(response.etcd_files, election::files_for_external_etcd(cluster));
     }
     return response;
   }
@@ -117,8 +117,8 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
     log::info("removed a node that has returned with an empty disk", {{"node", replaced}, {"name", join.name}});
   }
   if (is_control) {
-    HELIUM_TRY(node::move_state_to_etcd(cluster));
-    HELIUM_TRY(node::check_etcd_accepts(cluster, *planned.find_node(planned_id)));
+    HELIUM_TRY(election::move_state_to_etcd(cluster));
+    HELIUM_TRY(election::check_etcd_accepts(cluster, *planned.find_node(planned_id)));
   }
   HELIUM_ASSIGN(const state::NodeId id, join_with_token(cluster, node::join_token_id(token.secret), join, key));
   log::info("a node has joined", {{"node", id}, {"name", join.name}, {"host", join.host}});
@@ -132,7 +132,7 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, id));
   node::JoinResponse response{id, std::move(orders)};
   if (is_control) {
-    HELIUM_ASSIGN(response.etcd_files, node::add_etcd_member(cluster, *cluster.config.find_node(id)));
+    HELIUM_ASSIGN(response.etcd_files, election::add_etcd_member(cluster, *cluster.config.find_node(id)));
   }
   return response;
 }
@@ -144,7 +144,7 @@ Result<std::string> serve_join(control::Engine& engine, const http::Request& req
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> own, auth::read_node_identity(state::keys_dir(*cluster)));
   if (!own) return fail(ErrorCode::kInvalid, "this cluster has no nodes");
   node::JoinKeys keys{*request.peer_key, own->key.public_key()};
-  if (const auto forwarder = request.params.find(node::kForwarderKeyParam); forwarder != request.params.end()) {
+  if (const auto forwarder = request.params.find(election::kForwarderKeyParam); forwarder != request.params.end()) {
     HELIUM_ASSIGN(keys.control, state::parse_node_key(forwarder->second));
   }
   HELIUM_ASSIGN(const JoinToken token, find_join_token(*cluster, message, keys));
@@ -193,11 +193,11 @@ Result<std::string> accept_report(state::Cluster& cluster, const node::NodeRepor
   HELIUM_TRY(check_node_release(cluster.config, {report.version, report.cluster_version}));
   reports.add(report.node, report);
   // An outdated replica could tell a removed node that it still belongs to the cluster.
-  if (!node::is_leader() && !node::has_current_state())
+  if (!election::is_leader() && !election::has_current_state())
     return fail(ErrorCode::kUnavailable, "this control node cannot reach most of the control nodes");
   node::ReportResponse response;
   // A renewal that fails, for example on a full disk, must not keep the node from getting its orders.
-  if (node::is_leader() && follow_key_renewal(cluster, report, reports).value_or(false))
+  if (election::is_leader() && follow_key_renewal(cluster, report, reports).value_or(false))
     response.accepted_key = report.next_key;
   HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, report.node));
   if (orders.digest != report.orders_digest) response.orders = std::move(orders);
@@ -248,7 +248,7 @@ http::Response response_for(const Result<std::string>& body) {
 
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports) {
   const auto limit = std::make_shared<UnauthenticatedLimit>();
-  const http::Server::Handler join = node::on_leader(
+  const http::Server::Handler join = election::on_leader(
       "join", [&engine](const http::Request& request) { return response_for(serve_join(engine, request)); });
   server.route_without_token("POST", "/v1/node/join", [limit, join](const http::Request& request) {
     http::Response response;
@@ -266,24 +266,23 @@ void add_node_routes(http::Server& server, control::Engine& engine, NodeReports&
 }
 
 bool should_hand_over_leadership(control::Engine& engine, const NodeReports& reports) {
-  if (!node::known_leader()) return false;  // The cluster has one control node.
+  if (!election::known_leader()) return false;  // The cluster has one control node.
   const auto cluster = engine.borrow_cluster();
   if (!cluster) return false;
   const state::ClusterConfig& config = (*cluster)->config;
-  if (!node::should_avoid_leading(**cluster, config.own_node)) return false;
+  if (!election::should_avoid_leading(**cluster, config.own_node)) return false;
   return std::ranges::any_of(reports.latest(), [&](const auto& each) {
     const state::NodeConfig* const other = config.find_node(each.first);
     const auto is_healthy_control = [](const node::DaemonReport& daemon) {
       return daemon.name == "control" && daemon.is_healthy;
     };
-    return other != nullptr && !node::should_avoid_leading(**cluster, other->id) &&
+    return other != nullptr && !election::should_avoid_leading(**cluster, other->id) &&
            std::chrono::steady_clock::now() - each.second.received_at < 2s &&
            std::ranges::any_of(each.second.report.daemons, is_healthy_control);
   });
 }
 
 Status maintain_nodes(const state::Cluster& cluster) {
-  if (!cluster.config.has_network()) return {};
   HELIUM_TRY(state::publish_trust(cluster));
   return remove_expired_join_tokens(cluster);
 }

@@ -12,7 +12,7 @@ namespace helium::nodes {
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports);
 
 // Makes the credentials list the nodes of the configuration, in case a process has died between changing the one and
-// the other, and deletes expired join tokens. Call it periodically. It does nothing on one machine.
+// the other, and deletes expired join tokens. Call it periodically.
 Status maintain_nodes(const state::Cluster& cluster);
 
 // Returns true if this node is draining or stopping, and the control plane of another node that is not draining is

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "control/clients/health_check.h"
-#include "control/state/keys.h"
-#include "node/daemons/leader/etcd_member.h"
+#include "control/store/keys.h"
+#include "control/election/etcd_member.h"
 
 namespace helium::nodes {
 
@@ -33,7 +33,7 @@ Status remove_node_from_cluster(state::Cluster& cluster, state::NodeId id, const
     state::ClusterConfig trial = cluster.config;
     HELIUM_TRY(remove_from(trial));
     // The member leaves first. The node's replica then keeps a configuration with which 'helium stop' works there.
-    HELIUM_TRY(node::remove_etcd_member(cluster, *node));
+    HELIUM_TRY(election::remove_etcd_member(cluster, *node));
   }
   HELIUM_TRY(cluster.update(remove_from));
   return state::publish_trust(cluster);

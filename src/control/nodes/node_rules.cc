@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "control/state/names.h"
-#include "control/state/release.h"
-#include "node/daemons/leader/etcd_member.h"
+#include "common/state/names.h"
+#include "common/state/release.h"
+#include "control/election/etcd_member.h"
 #include "node/daemons/relay_client.h"
 
 namespace helium::nodes {

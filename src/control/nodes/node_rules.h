@@ -6,7 +6,7 @@
 #include <functional>
 
 #include "control/clients/placement/member_changes.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::nodes {
 

@@ -7,9 +7,9 @@
 #include "common/auth/credentials.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
-#include "control/backup/state_upload.h"
-#include "control/state/names.h"
-#include "control/state/state_files.h"
+#include "control/features/backup/state_upload.h"
+#include "common/state/names.h"
+#include "control/store/state_files.h"
 #include "node/daemons/takeover.h"
 
 namespace helium::nodes {

@@ -2,7 +2,7 @@
 
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::nodes {

@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::nodes {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "control/state/config.h"
-#include "control/state/release.h"
+#include "common/state/config.h"
+#include "common/state/release.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::nodes {

@@ -14,7 +14,7 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "common/wire/route.h"
-#include "node/daemons/leadership.h"
+#include "control/election/leadership.h"
 #include "node/daemons/relay_client.h"
 
 namespace helium::nodes {
@@ -39,7 +39,7 @@ http::Response feed_response(const Result<Message>& message) {
 
 Result<node::LeaseResponse> grant_lease(control::Engine& engine, const http::Request& request) {
   HELIUM_ASSIGN(const auto lease, node::decode_message<node::LeaseRequest>(request.body));
-  if (!node::has_current_state()) return fail(ErrorCode::kUnavailable, "this control node has no current state");
+  if (!election::has_current_state()) return fail(ErrorCode::kUnavailable, "this control node has no current state");
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
   return node::respond_to(lease, cluster->config.nodes);
 }
@@ -80,7 +80,7 @@ void RouteFeed::add_routes(http::Server& server) {
     HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
     HELIUM_ASSIGN(const auto message, node::decode_message<node::RoutesRequest>(request.body));
     HELIUM_ASSIGN(node::RoutesResponse response, serve_routes(caller.claims ? caller.claims->node : 0, message));
-    if (!node::is_leader()) return fail(ErrorCode::kUnavailable, "this control node is not the leader");
+    if (!election::is_leader()) return fail(ErrorCode::kUnavailable, "this control node is not the leader");
     return response;
   };
   server.route(

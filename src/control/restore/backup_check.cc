@@ -12,8 +12,8 @@
 #include "common/wire/json_reader.h"
 #include "control/clients/timelines.h"
 #include "control/restore/parallel.h"
-#include "control/state/cluster.h"
-#include "control/state/history_timelines.h"
+#include "control/store/cluster.h"
+#include "control/store/history_timelines.h"
 #include "common/base/text/json.h"
 
 namespace helium::restore {

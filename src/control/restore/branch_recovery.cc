@@ -8,18 +8,18 @@
 
 #include "common/base/output.h"
 #include "common/wire/json_reader.h"
-#include "control/backup/restore_record.h"
+#include "control/features/backup/restore_record.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
 #include "control/restore/storage_recovery.h"
-#include "control/state/history_timelines.h"
-#include "control/state/work_lock.h"
+#include "control/store/history_timelines.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::restore {
@@ -50,8 +50,7 @@ Status set_closed(state::Cluster& cluster, const TenantTimelineId& id, bool is_c
         return step.kind == control::StepKind::kSwap && (step.timeline == id.timeline || step.other == id.timeline);
       };
       if (std::ranges::any_of(operation.steps, swaps))
-        return fail(control::kObjectLocked, "the branch is being restored or reset",
-                    "Try again when that has finished.");
+        return fail(kObjectLocked, "the branch is being restored or reset", "Try again when that has finished.");
     }
     timeline->branch.is_closed = is_closed;
     return {};
@@ -66,11 +65,11 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_timeline(cluster, id.timeline));
     HELIUM_TRY(set_closed(cluster, id, true));
   }
-  std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, id);
-  std::erase_if(endpoints, [](const control::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
+  std::vector<state::Endpoint> endpoints = control::endpoints_on(cluster, id);
+  std::erase_if(endpoints, [](const state::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
   // A compute on a node that is down cannot be fenced without safekeepers. It never gets a client of the new timeline.
-  std::vector<control::Endpoint> reachable = endpoints;
-  std::erase_if(reachable, [&](const control::Endpoint& each) { return control::is_on_down_node(cluster, each); });
+  std::vector<state::Endpoint> reachable = endpoints;
+  std::erase_if(reachable, [&](const state::Endpoint& each) { return control::is_on_down_node(cluster, each); });
   HELIUM_TRY(control::stop_computes(cluster, reachable, node::StopMode::kImmediate, kComputeStopTimeout));
   HELIUM_ASSIGN(const WalCopies copies,
                 find_wal_copies(cluster, id.tenant, *cluster.config.find_timeline(id), IfStopped::kCountAsLost));

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::restore {
 

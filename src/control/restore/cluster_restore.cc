@@ -16,26 +16,27 @@
 #include "common/io/durable_file.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
-#include "control/backup/restore_record.h"
-#include "control/backup/state_archive.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/restore_record.h"
+#include "control/features/backup/state_archive.h"
+#include "control/features/backup/state_upload.h"
 #include "control/clients/assignment.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 #include "control/restore/backup_check.h"
 #include "control/restore/node_adoption.h"
 #include "control/restore/node_replacement.h"
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
-#include "control/state/release.h"
-#include "control/state/sqlite/sqlite_record_store.h"
-#include "control/state/state_files.h"
-#include "control/state/work_lock.h"
+#include "common/state/release.h"
+#include "control/store/sqlite/sqlite_record_store.h"
+#include "control/store/state_files.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
+#include "control/store/keys.h"
 
 namespace helium::restore {
 namespace {
@@ -300,7 +301,7 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
 
 // No other node has survived, so none of the assigned computes can still run.
 Status take_all_endpoints(state::Cluster& cluster) {
-  for (control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  for (state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     endpoint.node = cluster.config.own_node;
     HELIUM_TRY(control::stage_endpoint(cluster, endpoint));
     cluster.stage({control::kAssignmentKind, endpoint.name});
@@ -338,6 +339,7 @@ Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, 
 // An interrupted restore may have left daemons that are still starting, and start_daemons() does not wait for those.
 Status start_storage(const state::Cluster& cluster) {
   const std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
+  HELIUM_TRY(state::publish_trust(cluster));
   HELIUM_TRY(node::start_daemons(daemons));
   for (const node::Daemon& daemon : daemons) {
     const std::optional<pid_t> pid = node::find_daemon(daemon);

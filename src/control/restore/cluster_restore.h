@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "control/backup/cluster_key.h"
+#include "control/features/backup/cluster_key.h"
 #include "control/restore/restored_config.h"
 
 namespace helium::restore {

@@ -10,9 +10,9 @@
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "common/http/socket_client.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/nodes/orders.h"
-#include "control/state/keys.h"
+#include "control/store/keys.h"
 #include "node/daemons/takeover.h"
 
 namespace helium::restore {

@@ -9,7 +9,7 @@
 #include <set>
 
 #include "common/object_store/marker.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::restore {
 

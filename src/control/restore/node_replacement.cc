@@ -6,8 +6,8 @@
 
 #include "control/clients/timelines.h"
 #include "control/nodes/node_rules.h"
-#include "control/state/history_timelines.h"
-#include "control/state/names.h"
+#include "control/store/history_timelines.h"
+#include "common/state/names.h"
 
 namespace helium::restore {
 namespace {

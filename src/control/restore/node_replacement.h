@@ -6,7 +6,7 @@
 
 #include <set>
 
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::restore {
 

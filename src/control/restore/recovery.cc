@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "common/base/sha256.h"
-#include "control/state/history_timelines.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::restore {
 namespace {

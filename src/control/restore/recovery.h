@@ -8,7 +8,7 @@
 
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/operation.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::restore {
 

@@ -9,7 +9,7 @@
 #include "control/core/branch_parents.h"
 #include "control/core/branch_rules.h"
 #include "control/restore/restored_config.h"
-#include "control/state/history_timelines.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::restore {
 namespace {

@@ -19,10 +19,10 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/operation_store.h"
-#include "control/records/error_codes.h"
-#include "control/state/etcd/client.h"
-#include "control/state/history_timelines.h"
-#include "control/state/notice.h"
+#include "common/state/error_codes.h"
+#include "control/store/etcd/client.h"
+#include "control/store/history_timelines.h"
+#include "common/state/notice.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::restore {
@@ -38,7 +38,7 @@ auto retry_request(Request request) {
   const auto deadline = std::chrono::steady_clock::now() + kStorageTimeout;
   while (true) {
     auto result = request();
-    if (result || !control::is_retryable(result.error()) || std::chrono::steady_clock::now() >= deadline) return result;
+    if (result || !is_retryable(result.error()) || std::chrono::steady_clock::now() >= deadline) return result;
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
 }
@@ -120,7 +120,7 @@ class TenantRecovery {
   Status skip_if_damaged(const state::TimelineConfig& timeline, Status status) {
     if (status) return status;
     const ErrorCode code = status.error().code;
-    if (!options_.skips_damaged || code == ErrorCode::kInvalid || control::is_retryable(status.error()))
+    if (!options_.skips_damaged || code == ErrorCode::kInvalid || is_retryable(status.error()))
       return fail(std::move(status).error().context(describe_branch(config_, {tenant_.id, timeline.id})));
     recoveries_[timeline.id] = {.kind = Kind::kDamaged, .timeline = timeline.id, .problem = status.error().message};
     return {};

@@ -10,7 +10,7 @@
 
 #include "common/wire/membership.h"
 #include "control/restore/recovery.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::restore {
 

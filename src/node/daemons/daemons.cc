@@ -17,12 +17,11 @@
 #include "common/io/unix_socket.h"
 #include "common/io/untrusted_file.h"
 #include "common/process/ports.h"
-#include "control/state/keys.h"
-#include "control/state/names.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/names.h"
+#include "common/state/postgres_builds.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/daemons/node_marker.h"
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 
 namespace helium::node {
 namespace {
@@ -62,12 +61,22 @@ bool has_a_taken_port(const Daemon& daemon) {
 }
 
 // Passes the cluster's identity to the daemon, so that it can reject requests from other clusters.
-void add_cluster_identity(const state::Cluster& cluster, Daemon& daemon) {
+void add_cluster_identity(const state::ClusterDir& cluster, Daemon& daemon) {
   const ClusterIdentity identity = cluster.identity();
   if (!identity.is_known()) return;
   daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.dir});
   if (const state::NodeId node = marker_node(cluster.config); node != 0 && daemon.id != "broker")
     daemon.arguments.push_back(fmt::format("--marker-node={}", node));
+}
+
+Status issue_daemon_credentials(const state::ClusterDir& cluster, const auth::Claims& claims,
+                                std::vector<std::string>& argv) {
+  if (!cluster.config.auth) return {};
+  argv.insert(argv.end(), {"--credentials", credentials_file(cluster, state::credentials_name(claims)).string()});
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return {};  // The file is part of the node's orders.
+  HELIUM_ASSIGN(const auth::Keyring keys, read_keys(cluster));
+  HELIUM_TRY(keys.issue(state::credentials_name(claims), claims));
+  return {};
 }
 
 fs::path stop_marker_of(const Daemon& daemon) { return daemon.files.pid_file.string() + ".stopped"; }
@@ -146,7 +155,7 @@ Status check_is_local(const state::ClusterConfig& config, state::NodeId node, co
               fmt::format("Run the command on {}.", other->host));
 }
 
-Daemon broker_daemon(const state::Cluster& cluster) {
+Daemon broker_daemon(const state::ClusterDir& cluster) {
   const state::ClusterConfig& config = cluster.config;
   Daemon daemon;
   daemon.id = "broker";
@@ -154,7 +163,7 @@ Daemon broker_daemon(const state::Cluster& cluster) {
   daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
   daemon.program = "storage_broker";
   daemon.add_credentials =
-      std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
+      std::bind_front(issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
   daemon.arguments = {"--listen", to_string(config.broker()), "--listen-http", to_string(config.broker_http())};
   daemon.files = cluster.broker_files();
   daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
@@ -165,7 +174,7 @@ Daemon broker_daemon(const state::Cluster& cluster) {
   return daemon;
 }
 
-Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverConfig& pageserver) {
+Daemon pageserver_daemon(const state::ClusterDir& cluster, const state::PageserverConfig& pageserver) {
   const state::ClusterConfig& config = cluster.config;
   const HostPort pages{config.host, pageserver.port}, http{config.host, pageserver.http_port};
   const std::string name = config.pageserver_name(pageserver.id);
@@ -175,7 +184,7 @@ Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverC
   daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages),
                                      cluster.display_path());
   daemon.program = "pageserver";
-  daemon.add_credentials = std::bind_front(state::issue_daemon_credentials, std::cref(cluster),
+  daemon.add_credentials = std::bind_front(issue_daemon_credentials, std::cref(cluster),
                                            auth::Claims{auth::Role::kPageserver, pageserver.id});
   daemon.is_optional = config.pageservers.size() > 1;
   daemon.files = cluster.pageserver_files(pageserver.id);
@@ -202,7 +211,7 @@ Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverC
   return daemon;
 }
 
-Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
+Result<Daemon> safekeeper_daemon(const state::ClusterDir& cluster, uint64_t id) {
   const state::ClusterConfig& config = cluster.config;
   const state::SafekeeperConfig* safekeeper = config.find_safekeeper(id);
   if (safekeeper == nullptr) {
@@ -221,7 +230,7 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
       fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
   daemon.program = "safekeeper";
   daemon.add_credentials =
-      std::bind_front(state::issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
+      std::bind_front(issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
   daemon.files = cluster.safekeeper_files(id);
   daemon.arguments = {"--id",          std::to_string(id),
                       "--datadir",     daemon.files.dir.string(),
@@ -257,7 +266,7 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
   return daemon;
 }
 
-std::vector<Daemon> storage_daemons(const state::Cluster& cluster) {
+std::vector<Daemon> storage_daemons(const state::ClusterDir& cluster) {
   const state::ClusterConfig& config = cluster.config;
   std::vector<Daemon> daemons;
   if (config.runs_role(state::NodeRole::kControl)) daemons.push_back(broker_daemon(cluster));

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "common/base/result.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
@@ -40,13 +40,13 @@ struct Daemon {
 };
 
 // `cluster` must outlive the Daemon objects that these functions return.
-Daemon broker_daemon(const state::Cluster& cluster);
-Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverConfig& pageserver);
+Daemon broker_daemon(const state::ClusterDir& cluster);
+Daemon pageserver_daemon(const state::ClusterDir& cluster, const state::PageserverConfig& pageserver);
 // Returns kNotFound, listing the existing ids, if the cluster has no such safekeeper.
-Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id);
+Result<Daemon> safekeeper_daemon(const state::ClusterDir& cluster, uint64_t id);
 // Returns the broker, the pageservers and the safekeepers of this machine, in the order in which `helium start` starts
 // them.
-std::vector<Daemon> storage_daemons(const state::Cluster& cluster);
+std::vector<Daemon> storage_daemons(const state::ClusterDir& cluster);
 
 // Returns the pid of the running daemon, found through its pid file or its port.
 std::optional<pid_t> find_daemon(const Daemon& daemon);

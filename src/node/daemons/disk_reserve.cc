@@ -4,7 +4,7 @@
 
 namespace helium::node {
 
-uint64_t disk_reserve_at(const state::Cluster& cluster, std::filesystem::path directory) {
+uint64_t disk_reserve_at(const state::ClusterDir& cluster, std::filesystem::path directory) {
   struct stat here{};
   while (::stat(directory.c_str(), &here) != 0) {
     if (!directory.has_relative_path()) return 0;

@@ -9,7 +9,7 @@
 #include <cstdint>
 #include <filesystem>
 
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
@@ -17,6 +17,6 @@ constexpr uint64_t default_disk_reserve(uint64_t disk_bytes) { return std::min(d
 
 // Returns the reserve of the file system that has `directory`, or that would have it once it is created. Returns 0 if
 // neither control.db nor a safekeeper is on that file system.
-uint64_t disk_reserve_at(const state::Cluster& cluster, std::filesystem::path directory);
+uint64_t disk_reserve_at(const state::ClusterDir& cluster, std::filesystem::path directory);
 
 }  // namespace helium::node

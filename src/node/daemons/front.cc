@@ -10,7 +10,7 @@
 namespace helium::node {
 namespace {
 
-Daemon front_daemon(const state::Cluster& cluster, const std::string& name, const state::FrontPorts& front) {
+Daemon front_daemon(const state::ClusterDir& cluster, const std::string& name, const state::FrontPorts& front) {
   const HostPort address{front.host, front.port};
   Daemon daemon;
   daemon.id = daemon.name = name;
@@ -41,7 +41,7 @@ state::FrontPorts proxy_ports(const state::ClusterConfig& config) {
 
 }  // namespace
 
-std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
+std::vector<Daemon> front_daemons(const state::ClusterDir& cluster) {
   const state::ProxyConfig& config = cluster.config.proxy;
   std::vector<Daemon> daemons{front_daemon(cluster, "control", cluster.config.control.listen)};
   Daemon proxy = front_daemon(cluster, "proxy", proxy_ports(cluster.config));
@@ -65,11 +65,11 @@ std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
   return daemons;
 }
 
-HostPort node_agent_address(const state::Cluster& cluster, const state::NodeConfig& node) {
+HostPort node_agent_address(const state::ClusterDir& cluster, const state::NodeConfig& node) {
   return node.host.empty() ? http::socket_address(cluster.dir() / "node.sock") : HostPort{node.host, node.port};
 }
 
-Daemon node_agent_daemon(const state::Cluster& cluster) {
+Daemon node_agent_daemon(const state::ClusterDir& cluster) {
   const HostPort address = node_agent_address(cluster, *cluster.config.find_node(cluster.config.own_node));
   Daemon daemon = front_daemon(cluster, kNodeAgentId, {address.port, address.port, address.host});
   daemon.start_message = "Starting the node agent.";
@@ -80,9 +80,9 @@ Daemon node_agent_daemon(const state::Cluster& cluster) {
   return daemon;
 }
 
-bool is_node_started(const state::Cluster& cluster) { return find_daemon(node_agent_daemon(cluster)).has_value(); }
+bool is_node_started(const state::ClusterDir& cluster) { return find_daemon(node_agent_daemon(cluster)).has_value(); }
 
-Daemon relay_daemon(const state::Cluster& cluster) {
+Daemon relay_daemon(const state::ClusterDir& cluster) {
   const HostPort address = relay_address(*cluster.config.find_node(cluster.config.own_node));
   Daemon daemon = front_daemon(cluster, "relay", {address.port, address.port, address.host});
   daemon.program = "helium_node";
@@ -93,14 +93,14 @@ Daemon relay_daemon(const state::Cluster& cluster) {
   return daemon;
 }
 
-std::vector<Daemon> relay_and_proxy(const state::Cluster& cluster) {
+std::vector<Daemon> relay_and_proxy(const state::ClusterDir& cluster) {
   if (!has_relay(cluster.config)) return {};
   std::vector<Daemon> daemons{relay_daemon(cluster)};
   if (cluster.config.runs_role(state::NodeRole::kProxy)) daemons.push_back(front_daemons(cluster).back());
   return daemons;
 }
 
-std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
+std::vector<Daemon> all_daemons(const state::ClusterDir& cluster) {
   std::vector<Daemon> daemons = storage_daemons(cluster);
   for (Daemon& daemon : front_daemons(cluster)) {
     if (cluster.config.runs_role(daemon.id == "control" ? state::NodeRole::kControl : state::NodeRole::kProxy))
@@ -109,30 +109,6 @@ std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
   if (has_relay(cluster.config)) daemons.push_back(relay_daemon(cluster));
   daemons.push_back(node_agent_daemon(cluster));
   return daemons;
-}
-
-Status move_taken_front_ports(state::Cluster& cluster) {
-  state::ClusterConfig& config = cluster.config;
-  for (const Daemon& daemon : front_daemons(cluster)) {
-    state::FrontPorts& stored = daemon.name == "control" ? config.control.listen : config.proxy.listen;
-    state::FrontPorts front = stored;
-    const auto is_taken = [&](uint16_t port) {
-      return state::port_owner(config, port) || !process::is_port_free({config.host, port});
-    };
-    if (front.are_chosen || find_daemon(daemon)) continue;
-    const uint16_t before = front.port;
-    for (int tries = 0; tries < 200 && (is_taken(front.port) || is_taken(front.http_port)); ++tries) {
-      front.port += 2;
-      front.http_port += 2;
-    }
-    if (front.port == before) continue;
-    print_line("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
-      stored = front;
-      return {};
-    }));
-  }
-  return {};
 }
 
 HostPort local_address(const state::FrontPorts& front) {

@@ -13,7 +13,7 @@
 #include <set>
 #include <vector>
 
-#include "control/state/nodes.h"
+#include "common/state/nodes.h"
 
 namespace helium::node {
 

@@ -11,9 +11,9 @@
 namespace helium::node {
 namespace {
 
-std::filesystem::path fenced_file(const state::Cluster& cluster) { return cluster.dir() / "fenced"; }
+std::filesystem::path fenced_file(const state::ClusterDir& cluster) { return cluster.dir() / "fenced"; }
 
-Status fenced_error(const state::Cluster& cluster, const std::string& reason) {
+Status fenced_error(const state::ClusterDir& cluster, const std::string& reason) {
   return fail(ErrorCode::kFenced, "this node must not run: " + reason,
               marker_node(cluster.config) == 0
                   ? "If the cluster was restored on another machine, remove this directory, and run 'helium node join' "
@@ -24,7 +24,7 @@ Status fenced_error(const state::Cluster& cluster, const std::string& reason) {
 
 }  // namespace
 
-Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster) {
+Result<std::shared_ptr<Marker>> open_marker(const state::ClusterDir& cluster) {
   const StoreLocation location = cluster.object_store().value();
   // The callback limits the wait for a store that does not respond.
   const auto unavailable = std::make_shared<Status>();
@@ -38,7 +38,7 @@ Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster) {
   return std::make_shared<Marker>(store, options);
 }
 
-Status record_marker_outcome(const state::Cluster& cluster, const Status& outcome) {
+Status record_marker_outcome(const state::ClusterDir& cluster, const Status& outcome) {
   if (outcome) ::unlink(fenced_file(cluster).c_str());
   if (outcome || outcome.error().code != ErrorCode::kFenced) return check_not_fenced(cluster);
   // The error is returned even if the disk is full.
@@ -46,12 +46,12 @@ Status record_marker_outcome(const state::Cluster& cluster, const Status& outcom
   return fenced_error(cluster, outcome.error().message);
 }
 
-Status check_not_fenced(const state::Cluster& cluster) {
+Status check_not_fenced(const state::ClusterDir& cluster) {
   const Result<std::string> reason = read_text_file(fenced_file(cluster));
   return reason ? fenced_error(cluster, *reason) : Status();
 }
 
-Status check_marker_allows_start(const state::Cluster& cluster) {
+Status check_marker_allows_start(const state::ClusterDir& cluster) {
   if (!cluster.config.has_network()) return {};
   const Result<std::shared_ptr<Marker>> marker = open_marker(cluster);
   return marker ? record_marker_outcome(cluster, (*marker)->check()) : check_not_fenced(cluster);

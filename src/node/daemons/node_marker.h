@@ -8,7 +8,7 @@
 
 #include <string>
 
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium {
 class Marker;
@@ -23,13 +23,13 @@ inline state::NodeId marker_node(const state::ClusterConfig& config) {
 }
 
 // Returns this machine's marker, or the errors of open_store(). The cluster must have an object store.
-Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster);
+Result<std::shared_ptr<Marker>> open_marker(const state::ClusterDir& cluster);
 
 // Updates the file `fenced` with the outcome of a call of the marker, and then returns check_not_fenced().
-Status record_marker_outcome(const state::Cluster& cluster, const Status& outcome);
+Status record_marker_outcome(const state::ClusterDir& cluster, const Status& outcome);
 // Returns kFenced, with advice, if the last outcome that was known showed that the node is fenced.
-Status check_not_fenced(const state::Cluster& cluster);
+Status check_not_fenced(const state::ClusterDir& cluster);
 // Like check_not_fenced(), but first asks the object store if it responds. It succeeds for a cluster on one machine.
-Status check_marker_allows_start(const state::Cluster& cluster);
+Status check_marker_allows_start(const state::ClusterDir& cluster);
 
 }  // namespace helium::node

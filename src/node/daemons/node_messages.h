@@ -9,8 +9,7 @@
 
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
-#include "control/state/nodes.h"
-#include "control/state/record_store.h"
+#include "common/state/nodes.h"
 
 namespace helium::node {
 
@@ -42,9 +41,9 @@ HELIUM_FIELDS(NodeReport, version, orders_digest, clock_ms, disk_error, daemons,
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {
-  state::Revision revision = 0;  // The state's revision. A node ignores orders that are older than its own.
-  std::string digest;            // Identifies the following fields.
-  std::string config;            // The text of config.json.
+  int64_t revision = 0;  // The state's revision. A node ignores orders that are older than its own.
+  std::string digest;    // Identifies the following fields.
+  std::string config;    // The text of config.json.
   // The text of each credentials file, by its name. It lacks the node's key, which the node adds.
   std::map<std::string, std::string> credentials;
   std::string takeover_key;  // The public key that a takeover must be signed with (takeover.h).

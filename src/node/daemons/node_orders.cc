@@ -9,21 +9,21 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/wire/relay/relay.h"
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::node {
 namespace {
 
-std::filesystem::path orders_file(const state::Cluster& cluster) { return cluster.dir() / "orders.json"; }
-std::filesystem::path removed_file(const state::Cluster& cluster) { return cluster.dir() / "removed"; }
+std::filesystem::path orders_file(const state::ClusterDir& cluster) { return cluster.dir() / state::kOrdersFile; }
+std::filesystem::path removed_file(const state::ClusterDir& cluster) { return cluster.dir() / "removed"; }
 
 // The age of a key is that of its file.
 constexpr std::chrono::days kKeyLifetime{30};
-std::filesystem::path key_file(const state::Cluster& cluster) {
+std::filesystem::path key_file(const state::ClusterDir& cluster) {
   return state::keys_dir(cluster) / auth::kNodeIdentityFile;
 }
 
-Status write_proxy_files(const state::Cluster& cluster, const NodeOrders& orders) {
+Status write_proxy_files(const state::ClusterDir& cluster, const NodeOrders& orders) {
   const std::filesystem::path dir = cluster.dir() / "proxy";
   for (const auto& [name, encoded] : orders.proxy_files) {
     const auto content = auth::from_base64(encoded);
@@ -38,16 +38,16 @@ Status write_proxy_files(const state::Cluster& cluster, const NodeOrders& orders
 
 }  // namespace
 
-Result<NodeOrders> read_applied_orders(const state::Cluster& cluster) {
+Result<NodeOrders> read_applied_orders(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const std::string text, read_text_file(orders_file(cluster)));
   return decode_message<NodeOrders>(text);
 }
 
-Status apply_orders(state::Cluster& cluster, const NodeOrders& orders) {
+Status apply_orders(state::ClusterDir& cluster, const NodeOrders& orders) {
   static Mutex mutex;  // Serializes the orders of a takeover and those in the responses to reports.
   const MutexLock lock(mutex);
   if (orders.revision < read_applied_orders(cluster).value_or(NodeOrders()).revision) return {};
-  HELIUM_ASSIGN(state::ClusterConfig config, state::decode_config(orders.config));
+  HELIUM_TRY(state::decode_config(orders.config));
   HELIUM_ASSIGN(const auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));
   for (const auto& [name, text] : orders.credentials) {
     HELIUM_TRY(state::check_name("credentials", name));
@@ -56,39 +56,33 @@ Status apply_orders(state::Cluster& cluster, const NodeOrders& orders) {
     HELIUM_TRY(auth::write_credentials(state::keys_dir(cluster), name, credentials, auth::Durability::kSynced));
   }
   HELIUM_TRY(write_proxy_files(cluster, orders));
-  if (cluster.exists()) {
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig& stored) -> Status {
-      stored = std::move(config);
-      return {};
-    }));
-  } else {
-    cluster.config = std::move(config);
-    HELIUM_TRY(cluster.store());
-  }
-  HELIUM_TRY(cluster.load());
-  return write_durable(orders_file(cluster), as_bytes(encode_message(orders)));
+  HELIUM_TRY(write_durable(cluster.dir() / state::kNodeConfigFile, as_bytes(orders.config)));
+  HELIUM_TRY(write_durable(orders_file(cluster), as_bytes(encode_message(orders))));
+  // This file is last, because it shows that the directory has a cluster.
+  HELIUM_TRY(write_durable(cluster.dir() / "config.json", as_bytes(orders.config)));
+  return cluster.refresh();
 }
 
-Status set_removed(const state::Cluster& cluster, bool is_removed) {
+Status set_removed(const state::ClusterDir& cluster, bool is_removed) {
   if (is_removed == !check_not_removed(cluster)) return {};
   if (is_removed) return write_durable(removed_file(cluster), as_bytes("This node was removed from its cluster.\n"));
   return ::unlink(removed_file(cluster).c_str()) == 0 ? Status() : fail_errno("remove the file 'removed'", errno);
 }
 
-Status check_not_removed(const state::Cluster& cluster) {
+Status check_not_removed(const state::ClusterDir& cluster) {
   if (::access(removed_file(cluster).c_str(), F_OK) != 0) return {};
   return fail(ErrorCode::kInvalid, "this node was removed from its cluster",
               fmt::format("To join again as a new node, run 'helium stop', delete '{}', and run 'helium node join'.",
                           cluster.display_path()));
 }
 
-Status request_key_renewal(const state::Cluster& cluster) {
+Status request_key_renewal(const state::ClusterDir& cluster) {
   std::error_code error;
   std::filesystem::last_write_time(key_file(cluster), std::chrono::file_clock::now() - 2 * kKeyLifetime, error);
   return error ? fail_errno("set the time of the node's key", error.value()) : Status();
 }
 
-bool is_key_renewal_due(const state::Cluster& cluster) {
+bool is_key_renewal_due(const state::ClusterDir& cluster) {
   std::error_code error;
   const auto written_at = std::filesystem::last_write_time(key_file(cluster), error);
   return !error && std::chrono::file_clock::now() - written_at > kKeyLifetime;

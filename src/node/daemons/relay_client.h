@@ -12,7 +12,7 @@
 
 #include "common/auth/channel.h"
 #include "common/wire/relay/relay.h"
-#include "control/state/nodes.h"
+#include "common/state/nodes.h"
 
 namespace helium::node {
 

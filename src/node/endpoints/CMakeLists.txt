@@ -1,1 +1,1 @@
-add_component(node_endpoints UNOPTIMIZED PRECOMPILED control DEPS records node limits sandbox FUZZED compute_messages.cc)
+add_component(node_endpoints UNOPTIMIZED DEPS node limits sandbox FUZZED compute_messages.cc)

@@ -7,7 +7,7 @@
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
-#include "control/state/work_lock.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/saved_assignments.h"
 
 namespace helium::node {
@@ -17,7 +17,7 @@ constexpr uint64_t kDefaultBudgetBytesMin = 1 << 30;
 // A scan of all endpoints finds the caches of runs that were not reported.
 constexpr std::chrono::hours kCacheScanInterval{1};
 
-std::filesystem::path saved_cache_dir(const state::Cluster& cluster, const std::string& name) {
+std::filesystem::path saved_cache_dir(const state::ClusterDir& cluster, const std::string& name) {
   return cluster.endpoints_dir() / name / "kept_cache";
 }
 
@@ -29,7 +29,7 @@ bool manifest_has_unlogged_blocks(const Fd& dir) {
   return ::pread(file.get(), &slots, sizeof(slots), kUnloggedSlotsOffset) < 0 || slots != 0;
 }
 
-uint64_t saved_cache_budget_bytes(const state::Cluster& cluster) {
+uint64_t saved_cache_budget_bytes(const state::ClusterDir& cluster) {
   if (cluster.config.saved_cache_budget_bytes) return *cluster.config.saved_cache_budget_bytes;
   std::error_code ignored;  // The capacity is then the largest number.
   return std::max<uint64_t>(kDefaultBudgetBytesMin,
@@ -78,7 +78,7 @@ void SavedCacheBudget::on_endpoint_used(const std::string& name) {
   used_.insert(name);
 }
 
-bool SavedCacheBudget::update(const state::Cluster& cluster, const std::string& name) {
+bool SavedCacheBudget::update(const state::ClusterDir& cluster, const std::string& name) {
   std::optional<SavedCacheInfo> info = inspect_saved_cache(saved_cache_dir(cluster, name));
   if (info && process::running_pid(cluster.endpoint_files(name).pid_file)) {
     info.reset();
@@ -90,7 +90,7 @@ bool SavedCacheBudget::update(const state::Cluster& cluster, const std::string& 
   return old ? info != old.mapped() : info.has_value();
 }
 
-void SavedCacheBudget::enforce(const state::Cluster& cluster) {
+void SavedCacheBudget::enforce(const state::ClusterDir& cluster) {
   std::set<std::string> used;
   {
     const MutexLock lock(mutex_);
@@ -115,7 +115,7 @@ void SavedCacheBudget::enforce(const state::Cluster& cluster) {
   }
 }
 
-Status SavedCacheBudget::remove(const state::Cluster& cluster, const std::string& name) {
+Status SavedCacheBudget::remove(const state::ClusterDir& cluster, const std::string& name) {
   const SavedCacheInfo info = caches_.at(name);
   // The kernel frees the space when these descriptors are closed. That can take long, so it happens after the lock.
   std::vector<Fd> files;

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "common/base/threads/mutex.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
@@ -29,12 +29,12 @@ class SavedCacheBudget {
   void on_endpoint_used(const std::string& name);
   // Removes caches until the budget is met, which can take seconds. One thread calls it periodically. The next call
   // repeats whatever has failed.
-  void enforce(const state::Cluster& cluster);
+  void enforce(const state::ClusterDir& cluster);
 
  private:
   // Examines one endpoint's cache again. Returns true if it has changed.
-  bool update(const state::Cluster& cluster, const std::string& name);
-  Status remove(const state::Cluster& cluster, const std::string& name);
+  bool update(const state::ClusterDir& cluster, const std::string& name);
+  Status remove(const state::ClusterDir& cluster, const std::string& name);
 
   Mutex mutex_;
   std::set<std::string> used_ GUARDED_BY(mutex_);

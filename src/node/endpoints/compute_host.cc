@@ -19,9 +19,9 @@
 #include "common/io/pg_platform.h"
 #include "common/io/untrusted_file.h"
 #include "common/wire/proxy_link.h"
-#include "control/state/names.h"
-#include "control/state/postgres_builds.h"
-#include "control/state/work_lock.h"
+#include "common/state/names.h"
+#include "common/state/postgres_builds.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/freezer.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/isolation.h"
@@ -43,12 +43,12 @@ constexpr Timeout kReadyWaitMax = std::chrono::seconds(2);
 constexpr Timeout kNodeWakeTimeout = std::chrono::seconds(25);
 
 // Replaces the fields of endpoint.json that describe the machine.
-Result<std::string> adapt_registration(const state::Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::decode_endpoint(registration));
+Result<std::string> adapt_registration(const state::ClusterDir& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(const state::Endpoint endpoint, state::decode_endpoint(registration));
   HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster, endpoint.pg_version));
   nlohmann::json adapted = parse_json(registration);
   adapted.update({{"pg_bin_dir", bin_dir.string()},
-                  {"host", control::endpoint_host(cluster.config)},
+                  {"host", state::endpoint_host(cluster.config)},
                   {"cluster_id", cluster.identity().id},
                   {"cluster_folder", cluster.identity().dir}});
   return adapted.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
@@ -56,7 +56,7 @@ Result<std::string> adapt_registration(const state::Cluster& cluster, const std:
 
 std::atomic<uint64_t> unordered_kills = 0;
 
-Status kill_compute(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Status kill_compute(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
   if (!find_local_agent(cluster, endpoint)) return {};
   signal_agent(cluster, endpoint.name, SIGINT);
@@ -71,12 +71,12 @@ Status remove_roles_copy(const fs::path& dir) {
   return ::unlink((dir / wire::kRolesCopy).c_str()) == 0 ? sync_dir(dir) : Status();
 }
 
-LaunchedCompute running_agent(const state::Cluster& cluster, const std::string& name, pid_t pid) {
+LaunchedCompute running_agent(const state::ClusterDir& cluster, const std::string& name, pid_t pid) {
   const uintmax_t log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
   return {.pid = pid, .log_offset = log_offset, .cancel_pipe = {}, .ready_pipe = {}};
 }
 
-Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const control::Endpoint& endpoint,
+Result<LaunchedCompute> launch_saved(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
                                      const std::string& registration, bool takes_over, std::vector<std::string> flags) {
   free_space_for_launch(cluster, endpoint);
   HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(endpoint.name).dir));
@@ -91,7 +91,7 @@ Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const contro
 }
 
 // The caches can have many gigabytes, so delete_removed_endpoints() deletes them later.
-Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& order) {
+Status discard_endpoint_dir(const state::ClusterDir& cluster, const ComputeOrder& order) {
   const fs::path dir = cluster.endpoint_files(order.name).dir;
   const fs::path moved = removed_endpoints_dir(cluster) / fmt::format("{}.{}", order.name, order.start_number);
   const bool has_destination = make_dirs(removed_endpoints_dir(cluster)).has_value();
@@ -105,20 +105,20 @@ Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& o
   return sync_dir(cluster.endpoints_dir());
 }
 
-Status save_ordered_credentials(const state::Cluster& cluster, const ComputeOrder& order) {
+Status save_ordered_credentials(const state::ClusterDir& cluster, const ComputeOrder& order) {
   if (!cluster.config.auth) return {};
   HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(order.credentials));
   return save_compute_credentials(cluster, order.name, credentials);
 }
 
 // Returns false if an endpoint has been deleted, and another one has been created under its name.
-bool is_same_endpoint(const control::Endpoint& earlier, const control::Endpoint& later) {
+bool is_same_endpoint(const state::Endpoint& earlier, const state::Endpoint& later) {
   return earlier.tenant == later.tenant && earlier.api_settings.created_at == later.api_settings.created_at &&
          (earlier.branch_id == later.branch_id || earlier.api_settings.created_at != 0);
 }
 
 // Works like resume_or_stop(). The caller holds the lock of the assignment, which has not ended.
-Result<bool> resume_saved(const state::Cluster& cluster, const std::string& name, const SavedAssignment& saved) {
+Result<bool> resume_saved(const state::ClusterDir& cluster, const std::string& name, const SavedAssignment& saved) {
   HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, saved.registration));
   return resume_or_stop(cluster, saved_endpoint(cluster, name, saved.registration), adapted);
 }
@@ -132,11 +132,11 @@ nlohmann::json live_fields(const std::string& registration) {
 
 // Observes one endpoint, and performs its steps. The caller holds the lock of its assignment.
 struct EndpointHost {
-  const state::Cluster& cluster;
+  const state::ClusterDir& cluster;
   const ComputeOrder& order;
   const SavedAssignment saved;  // As before the steps, like `endpoint` and `agent`.
   const bool takes_over = false;
-  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  const state::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
   const std::optional<pid_t> agent = find_local_agent(cluster, endpoint);
   std::optional<LaunchedCompute> launched{};
   bool is_thawed = false;
@@ -186,7 +186,7 @@ struct EndpointHost {
 };
 
 // Executes the orders that change an existing assignment.
-Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
+Result<ComputeReply> change_assignment(const state::ClusterDir& cluster, const ComputeOrder& order) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
   HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
   EndpointHost host{cluster, order, saved};
@@ -194,8 +194,8 @@ Result<ComputeReply> change_assignment(const state::Cluster& cluster, const Comp
   if (order.action == ComputeAction::kStop) return ComputeReply{.pid = host.agent.value_or(0)};
   if (order.action == ComputeAction::kEnd || saved.is_ended) return ComputeReply();
   if (order.action == ComputeAction::kThaw)
-    return ComputeReply{.state = std::string(to_string(host.is_thawed ? control::ComputeState::kRunning
-                                                                      : control::ComputeState::kStopped))};
+    return ComputeReply{.state = std::string(
+                            to_string(host.is_thawed ? state::ComputeState::kRunning : state::ComputeState::kStopped))};
   // A request would thaw a frozen agent, so the leader gets its pid only if there is something to send.
   const bool stays_frozen =
       is_paused(cluster, order.name) && live_fields(saved.registration) == live_fields(order.registration);
@@ -203,24 +203,24 @@ Result<ComputeReply> change_assignment(const state::Cluster& cluster, const Comp
 }
 
 // Returns kRunning, or kStarting after `timeout`. If the start fails, the error has the end of the agent's log.
-Result<control::ComputeState> wait_until_ready_for(const state::Cluster& cluster, const control::Endpoint& endpoint,
-                                                   const LaunchedCompute& launched, Timeout timeout) {
+Result<state::ComputeState> wait_until_ready_for(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
+                                                 const LaunchedCompute& launched, Timeout timeout) {
   // Each check is a request to the agent, so the interval grows when many endpoints start at once.
   const auto begin = std::chrono::steady_clock::now(), deadline = begin + timeout;
   for (;; std::this_thread::sleep_for(Timeout(5) + (std::chrono::steady_clock::now() - begin) / 40)) {
-    const control::ComputeState state = local_state(cluster, endpoint);
-    if (state == control::ComputeState::kRunning) return state;
+    const state::ComputeState state = local_state(cluster, endpoint);
+    if (state == state::ComputeState::kRunning) return state;
     // A frozen compute would never become ready. The leader starts the endpoint again after this stop.
     if (is_paused(cluster, endpoint.name)) signal_agent(cluster, endpoint.name, SIGTERM);
-    if (state == control::ComputeState::kFailed || process::has_exited(launched.pid)) {
+    if (state == state::ComputeState::kFailed || process::has_exited(launched.pid)) {
       HELIUM_TRY(wait_for_local_agent(cluster, endpoint, launched));
-      return control::ComputeState::kRunning;
+      return state::ComputeState::kRunning;
     }
-    if (std::chrono::steady_clock::now() >= deadline) return control::ComputeState::kStarting;
+    if (std::chrono::steady_clock::now() >= deadline) return state::ComputeState::kStarting;
   }
 }
 
-Result<ComputeReply> read_file_for_order(const state::Cluster& cluster, const ComputeOrder& order) {
+Result<ComputeReply> read_file_for_order(const state::ClusterDir& cluster, const ComputeOrder& order) {
   if (order.path.empty() || order.path.contains('/')) return fail(ErrorCode::kInvalid, "invalid file name");
   HELIUM_ASSIGN(const Fd file, open_untrusted_file(cluster.endpoint_files(order.name).dir / order.path, O_RDONLY));
   struct stat status{};
@@ -232,7 +232,7 @@ Result<ComputeReply> read_file_for_order(const state::Cluster& cluster, const Co
                       .data = seconds < order.written_since ? "" : read_file_tail(file, order.max_bytes)};
 }
 
-std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) {
+std::map<int, std::string> describe_pg_platforms(const state::ClusterDir& cluster) {
   // A description needs the whole program to be read, so it is kept until that file changes.
   static Mutex mutex;
   static std::map<std::pair<fs::path, fs::file_time_type>, std::string> known;
@@ -249,7 +249,7 @@ std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) 
   return platforms;
 }
 
-Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool is_complete) {
+Result<ComputeReply> list_saved_assignments(const state::ClusterDir& cluster, bool is_complete) {
   static const std::string kProcess = hex(random_id_bytes());
   ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
   for (const std::string& name : is_complete ? saved_assignment_names(cluster) : list_launch_markers(cluster)) {
@@ -274,7 +274,7 @@ Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool 
 
 }  // namespace
 
-Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
+Result<LaunchedCompute> start_assigned_compute(const state::ClusterDir& cluster, const ComputeOrder& order,
                                                bool takes_over) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
   HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
@@ -287,7 +287,7 @@ Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, co
   return host.take_compute();
 }
 
-Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
+Result<ComputeReply> execute_compute_order(const state::ClusterDir& cluster, const ComputeOrder& order) {
   if (order.needs_sandbox && !cluster.config.isolation.enabled)
     return fail(ErrorCode::kUnavailable, "the endpoint's node has not turned on sandboxes yet", "Try again.");
   using enum ComputeAction;
@@ -299,7 +299,7 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
   HELIUM_TRY(state::check_name("endpoint", order.name));
   if (order.action == kRead) return read_file_for_order(cluster, order);
   HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
-  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  const state::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
   switch (order.action) {
     case kStart: {
       HELIUM_ASSIGN(const LaunchedCompute launched, start_assigned_compute(cluster, order, /*takes_over=*/false));
@@ -312,13 +312,12 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
     case kWait: {
       LaunchedCompute launched = running_agent(cluster, order.name, static_cast<pid_t>(order.pid));
       launched.log_offset = order.log_offset;
-      HELIUM_ASSIGN(const control::ComputeState state,
-                    wait_until_ready_for(cluster, endpoint, launched, kReadyWaitMax));
+      HELIUM_ASSIGN(const state::ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kReadyWaitMax));
       return ComputeReply{.state = std::string(to_string(state))};
     }
     case kFind: return ComputeReply{.pid = find_local_agent(cluster, endpoint).value_or(0)};
     case kState: {
-      const control::ComputeState state = local_state(cluster, endpoint);
+      const state::ComputeState state = local_state(cluster, endpoint);
       return ComputeReply{.state = std::string(to_string(state)),
                           .data = describe_local_state(cluster, endpoint, state)};
     }
@@ -334,15 +333,15 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
 
 void report_unordered_exit() { ++unordered_kills; }
 
-Status kill_without_order(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Status kill_without_order(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, endpoint.name));
   HELIUM_TRY(kill_compute(cluster, endpoint));
   report_unordered_exit();
   return {};
 }
 
-Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name) {
-  control::Endpoint endpoint;
+Status wake_assigned_compute(const state::ClusterDir& cluster, const std::string& name) {
+  state::Endpoint endpoint;
   LaunchedCompute launched;
   bool has_launched = false;
   {
@@ -353,14 +352,14 @@ Status wake_assigned_compute(const state::Cluster& cluster, const std::string& n
     endpoint = saved_endpoint(cluster, name, saved.registration);
     HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, name, saved));
     if (is_resumed) return {};
-    if (const control::ComputeState state = local_state(cluster, endpoint);
-        state == control::ComputeState::kStopping || state == control::ComputeState::kFailed)
+    if (const state::ComputeState state = local_state(cluster, endpoint);
+        state == state::ComputeState::kStopping || state == state::ComputeState::kFailed)
       process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kAgentExitTimeout);
     const ComputeOrder order{.name = name};
     EndpointHost host{cluster, order, saved};
     ObservedEndpoint observed{saved, host.agent.has_value()};
     if (!host.agent) {
-      observed.has_other_primary = local_state(cluster, endpoint) == control::ComputeState::kFenced ||
+      observed.has_other_primary = local_state(cluster, endpoint) == state::ComputeState::kFenced ||
                                    (endpoint.is_primary() && is_primary_lock_held(cluster, endpoint.timeline));
       HELIUM_TRY(update_compute_trust(cluster, name));
     }
@@ -368,8 +367,8 @@ Status wake_assigned_compute(const state::Cluster& cluster, const std::string& n
     has_launched = host.launched.has_value();
     launched = host.take_compute();
   }
-  HELIUM_ASSIGN(const control::ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kNodeWakeTimeout));
-  if (state == control::ComputeState::kRunning) return {};
+  HELIUM_ASSIGN(const state::ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kNodeWakeTimeout));
+  if (state == state::ComputeState::kRunning) return {};
   // The saved addresses or the token may be outdated. The agent must not block a start by the control plane.
   if (has_launched && find_local_agent(cluster, endpoint) == launched.pid) HELIUM_TRY(kill_compute(cluster, endpoint));
   return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));

@@ -8,24 +8,24 @@
 
 #include <string>
 
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "common/state/cluster_dir.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::node {
 
 // Returns kExists, and changes nothing, if the order's start number is outdated.
-Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order);
+Result<ComputeReply> execute_compute_order(const state::ClusterDir& cluster, const ComputeOrder& order);
 // Executes an order with the action kStart. launch_compute() explains `takes_over`.
-Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
+Result<LaunchedCompute> start_assigned_compute(const state::ClusterDir& cluster, const ComputeOrder& order,
                                                bool takes_over);
 // Gives the next list a new instance, so that the leader starts the stopped endpoints that never suspend.
 void report_unordered_exit();
 // Kills a compute on the node's own decision, and reports that.
-Status kill_without_order(const state::Cluster& cluster, const control::Endpoint& endpoint);
+Status kill_without_order(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
 // Starts a sleeping endpoint again with its last start number, and waits until it accepts connections. Returns
 // kNotFound if it is not assigned to this node.
-Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name);
+Status wake_assigned_compute(const state::ClusterDir& cluster, const std::string& name);
 
 }  // namespace helium::node

@@ -8,7 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 #include "node/daemons/front.h"
 #include "node/daemons/lease.h"
 #include "node/daemons/node_orders.h"
@@ -25,7 +25,7 @@ namespace {
 constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
 constexpr uint64_t kTicksWithoutLeaseMax = 60;
 
-bool lacks_lease(const state::Cluster& cluster) {
+bool lacks_lease(const state::ClusterDir& cluster) {
   if (!needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
   const Result<std::string> body =
       http::expect_ok(http::request(relay_daemon(cluster).status, "GET", "/v1/status", "", std::chrono::seconds(1)));
@@ -33,7 +33,7 @@ bool lacks_lease(const state::Cluster& cluster) {
   return status.is_object() && status["may_serve"] == false;
 }
 
-void remove_old_ended_assignments(const state::Cluster& cluster, const std::vector<std::string>& names) {
+void remove_old_ended_assignments(const state::ClusterDir& cluster, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     const std::filesystem::path file = saved_assignment_file(cluster, name);
     const Result<state::WorkLock> lock = lock_saved_assignment(cluster, name);
@@ -47,7 +47,7 @@ void remove_old_ended_assignments(const state::Cluster& cluster, const std::vect
 
 }  // namespace
 
-std::set<std::string> ComputeMaintenance::possibly_running(const state::Cluster& cluster) {
+std::set<std::string> ComputeMaintenance::possibly_running(const state::ClusterDir& cluster) {
   std::set<std::string> names;
   for (const auto& [name, watch] : watches_) names.insert(name);
   for (const std::string& name : list_launch_markers(cluster)) names.insert(name);
@@ -61,10 +61,10 @@ std::set<std::string> ComputeMaintenance::possibly_running(const state::Cluster&
   return names;
 }
 
-void ComputeMaintenance::tick(const state::Cluster& cluster) {
+void ComputeMaintenance::tick(const state::ClusterDir& cluster) {
   const std::set<std::string> names = possibly_running(cluster);
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
-  std::vector<control::Endpoint> running, with_ports;
+  std::vector<state::Endpoint> running, with_ports;
   for (const std::string& name : names) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) {
       remove_launch_marker(cluster, name);
@@ -81,7 +81,7 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
     HeartbeatWatch& watch = watches_[name] = before[name];
     if (!saved) continue;
-    const control::Endpoint endpoint = saved_endpoint(cluster, name, saved->registration);
+    const state::Endpoint endpoint = saved_endpoint(cluster, name, saved->registration);
     if (kill_if_hung(cluster, endpoint, watch, agent_timeout())) report_unordered_exit();
     if (endpoint.pg_port != 0) with_ports.push_back(endpoint);
     running.push_back(endpoint);
@@ -90,7 +90,7 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
   freezer_.tick(cluster, running);
   // The relay holds back the other clients of a node without a lease. Those of a TCP port could read old rows for ever.
   ticks_without_lease_ = !with_ports.empty() && lacks_lease(cluster) ? ticks_without_lease_ + 1 : 0;
-  for (const control::Endpoint& endpoint : with_ports) {
+  for (const state::Endpoint& endpoint : with_ports) {
     if (ticks_without_lease_ >= kTicksWithoutLeaseMax && kill_without_order(cluster, endpoint))
       log::info("stopped an endpoint with a TCP port, because the node has no lease", {{"endpoint", endpoint.name}});
   }

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "common/base/threads/slow_scan.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 #include "node/endpoints/cache_budget.h"
 #include "node/endpoints/freezer.h"
 #include "node/endpoints/hung_agents.h"
@@ -20,10 +20,10 @@ class ComputeMaintenance {
  public:
   // `budget` is told which endpoints run, and must outlive this object.
   explicit ComputeMaintenance(SavedCacheBudget& budget) : budget_(budget) { sweep_.on_scanned(0); }
-  void tick(const state::Cluster& cluster);
+  void tick(const state::ClusterDir& cluster);
 
  private:
-  std::set<std::string> possibly_running(const state::Cluster& cluster);
+  std::set<std::string> possibly_running(const state::ClusterDir& cluster);
 
   SavedCacheBudget& budget_;
   std::map<std::string, HeartbeatWatch> watches_;

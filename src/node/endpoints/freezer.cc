@@ -10,7 +10,7 @@
 #include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "common/wire/proxy_link.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/hung_agents.h"
@@ -36,18 +36,18 @@ std::string spec_digest(const std::string& registration) {
   return wire::hex_name(as_text(Sha256().add(as_bytes(spec.dump())).finish()));
 }
 
-std::chrono::seconds frozen_lifetime(const state::Cluster& cluster) {
+std::chrono::seconds frozen_lifetime(const state::ClusterDir& cluster) {
   const state::ComputeLimitsConfig& config = cluster.config.compute_limits;
   return std::chrono::seconds(config.enabled ? config.frozen_seconds : 0);
 }
 
-void stop_paused(const state::Cluster& cluster, const std::string& name, std::string_view reason) {
+void stop_paused(const state::ClusterDir& cluster, const std::string& name, std::string_view reason) {
   print_line("stopping frozen endpoint {}: {}", name, reason);
   signal_agent(cluster, name, SIGTERM);
 }
 
 // Stops the oldest frozen endpoints until the others fit. It skips one that a client is waking.
-void stop_over_budget(const state::Cluster& cluster, const limits::EndpointGroups& groups, uint64_t budget_bytes) {
+void stop_over_budget(const state::ClusterDir& cluster, const limits::EndpointGroups& groups, uint64_t budget_bytes) {
   std::vector<FrozenRecord> records = list_frozen(cluster);
   const std::map<std::string, limits::Cgroup> cgroups = groups.by_endpoint();
   std::erase_if(records, [&](const FrozenRecord& each) { return each.is_stopping || !cgroups.contains(each.name); });
@@ -61,7 +61,7 @@ void stop_over_budget(const state::Cluster& cluster, const limits::EndpointGroup
   }
 }
 
-void free_memory_beside(const state::Cluster& cluster, const limits::EndpointGroups& groups,
+void free_memory_beside(const state::ClusterDir& cluster, const limits::EndpointGroups& groups,
                         const limits::MachineLoad& load, double units) {
   // The Freezer keeps the frozen endpoints within the budget of an empty machine, so they are rarely measured here.
   const uint64_t budget_bytes = limits::frozen_budget_bytes(load.capacity, load.guaranteed_units() + units);
@@ -69,7 +69,7 @@ void free_memory_beside(const state::Cluster& cluster, const limits::EndpointGro
 }
 
 // Records the endpoint as frozen, which makes its guarantee available to others.
-Status release_guarantee(const state::Cluster& cluster, const std::string& name) {
+Status release_guarantee(const state::ClusterDir& cluster, const std::string& name) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_capacity(cluster));
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const std::map<std::string, limits::Cgroup> cgroups = groups.by_endpoint();
@@ -80,20 +80,20 @@ Status release_guarantee(const state::Cluster& cluster, const std::string& name)
   return group->second.protect_memory(0);
 }
 
-Status restore_guarantee(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Status restore_guarantee(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   const double units = endpoint.api_settings.min_units;
   HELIUM_ASSIGN(const state::WorkLock lock, lock_capacity(cluster));
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const limits::MachineLoad load = groups.measure();
   if (const auto missing = load.missing_for(endpoint.name, units)) return fail(no_capacity_error(*missing, units));
-  HELIUM_TRY(groups.readmit(endpoint.name, units_for_launch(cluster, endpoint)));
+  HELIUM_TRY(groups.readmit(endpoint.name, endpoint.units()));
   remove_frozen_record(cluster, endpoint.name);
   free_memory_beside(cluster, groups, load, units);
   return {};
 }
 
 // Advances a recorded endpoint by one step. The caller holds its lock.
-void freeze_or_stop(const state::Cluster& cluster, const FrozenRecord& record) {
+void freeze_or_stop(const state::ClusterDir& cluster, const FrozenRecord& record) {
   if (!is_frozen(cluster, record.name)) {
     // The signal is repeated, because the process that has recorded the stop may have died.
     if (record.is_stopping && frozen_names(cluster).contains(record.name))
@@ -109,21 +109,21 @@ void freeze_or_stop(const state::Cluster& cluster, const FrozenRecord& record) {
 
 }  // namespace
 
-std::optional<std::string> pause_flag(const state::Cluster& cluster, const control::Endpoint& endpoint,
+std::optional<std::string> pause_flag(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
                                       const limits::Cgroup& group) {
   // The clients of a TCP port would wait for ever, and the lease of a read-only endpoint would expire.
   if (frozen_lifetime(cluster).count() == 0 || group.freezer_file().empty() || !endpoint.is_primary() ||
-      endpoint.pg_port != 0 || endpoint.http_port != 0 || control::is_temporary(endpoint))
+      endpoint.pg_port != 0 || endpoint.http_port != 0 || state::is_temporary(endpoint))
     return std::nullopt;
   const auto registration = read_registration(cluster, cluster.endpoint_files(endpoint.name).dir / "endpoint.json");
   return registration ? std::optional("--spec-digest=" + spec_digest(*registration)) : std::nullopt;
 }
 
-void free_frozen_memory(const state::Cluster& cluster, const limits::EndpointGroups& groups, double units) {
+void free_frozen_memory(const state::ClusterDir& cluster, const limits::EndpointGroups& groups, double units) {
   if (!frozen_names(cluster).empty()) free_memory_beside(cluster, groups, groups.measure(), units);
 }
 
-Result<bool> resume_or_stop(const state::Cluster& cluster, const control::Endpoint& endpoint,
+Result<bool> resume_or_stop(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
                             const std::string& registration) {
   const std::string& name = endpoint.name;
   HELIUM_ASSIGN(const state::WorkLock lock, lock_freezer(cluster, name));
@@ -146,13 +146,13 @@ Result<bool> resume_or_stop(const state::Cluster& cluster, const control::Endpoi
 }
 
 // An endpoint is frozen one tick after it has been recorded, so that the requests on their way to its agent can finish.
-void Freezer::tick(const state::Cluster& cluster, const std::vector<control::Endpoint>& running) {
+void Freezer::tick(const state::ClusterDir& cluster, const std::vector<state::Endpoint>& running) {
   const std::vector<FrozenRecord> records = list_frozen(cluster);
   for (const FrozenRecord& record : records) {
     if (const auto lock = lock_freezer(cluster, record.name, Timeout(0))) freeze_or_stop(cluster, record);
   }
   bool checks_memory = ++ticks_ % kTicksPerMemoryCheck == 0 && !records.empty();
-  for (const control::Endpoint& endpoint : running) {
+  for (const state::Endpoint& endpoint : running) {
     if (!requests_freeze(cluster, endpoint.name)) continue;
     const auto lock = lock_freezer(cluster, endpoint.name, Timeout(0));
     if (!lock || !requests_freeze(cluster, endpoint.name)) continue;

@@ -21,10 +21,10 @@ constexpr const char* kFrozenDir = "frozen";
 constexpr std::string_view kStopSuffix = "@stop";
 
 // Both files are symbolic links, which appear with their content in one step.
-fs::path freezer_link(const state::Cluster& cluster, const std::string& name) {
+fs::path freezer_link(const state::ClusterDir& cluster, const std::string& name) {
   return cluster.dir() / kFrozenDir / name;
 }
-fs::path stop_link(const state::Cluster& cluster, const std::string& name) {
+fs::path stop_link(const state::ClusterDir& cluster, const std::string& name) {
   return freezer_link(cluster, name) += kStopSuffix;
 }
 
@@ -41,15 +41,15 @@ std::optional<std::chrono::nanoseconds> age_of_link(const fs::path& link) {
   return system_clock::now().time_since_epoch() - seconds(status.st_mtim.tv_sec) - nanoseconds(status.st_mtim.tv_nsec);
 }
 
-bool has_freezer(const state::Cluster& cluster, const std::string& name) {
+bool has_freezer(const state::ClusterDir& cluster, const std::string& name) {
   return ::access(freezer_link(cluster, name).c_str(), F_OK) == 0;
 }
 
-bool is_stop_recorded(const state::Cluster& cluster, const std::string& name) {
+bool is_stop_recorded(const state::ClusterDir& cluster, const std::string& name) {
   return age_of_link(stop_link(cluster, name)).has_value();
 }
 
-std::set<std::string> record_file_names(const state::Cluster& cluster) {
+std::set<std::string> record_file_names(const state::ClusterDir& cluster) {
   std::set<std::string> names;
   std::error_code error;
   for (fs::directory_iterator it(cluster.dir() / kFrozenDir, error), end; !error && it != end; it.increment(error))
@@ -58,36 +58,36 @@ std::set<std::string> record_file_names(const state::Cluster& cluster) {
 }
 
 // The tenant controls the content of its directory, so a symbolic link in it is not followed.
-Fd open_agent_socket_dir(const state::Cluster& cluster, const std::string& name) {
+Fd open_agent_socket_dir(const state::ClusterDir& cluster, const std::string& name) {
   const fs::path dir = cluster.endpoints_dir() / name / wire::kSocketDir;
   return Fd(::open(dir.c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
 }
 
 }  // namespace
 
-bool is_frozen(const state::Cluster& cluster, const std::string& name) {
+bool is_frozen(const state::ClusterDir& cluster, const std::string& name) {
   return has_freezer(cluster, name) && !is_stop_recorded(cluster, name);
 }
 
-bool requests_freeze(const state::Cluster& cluster, const std::string& name) {
+bool requests_freeze(const state::ClusterDir& cluster, const std::string& name) {
   const Fd dir = open_agent_socket_dir(cluster, name);
   struct stat status{};
   return dir && ::fstatat(dir.get(), wire::kPausedAgentSocket, &status, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-bool is_paused(const state::Cluster& cluster, const std::string& name) {
+bool is_paused(const state::ClusterDir& cluster, const std::string& name) {
   return (has_freezer(cluster, name) ||
           (requests_freeze(cluster, name) && process::running_pid(cluster.endpoint_files(name).pid_file))) &&
          !is_stop_recorded(cluster, name);
 }
 
-std::set<std::string> frozen_names(const state::Cluster& cluster) {
+std::set<std::string> frozen_names(const state::ClusterDir& cluster) {
   std::set<std::string> names = record_file_names(cluster);
   std::erase_if(names, [](const std::string& name) { return name.ends_with(kStopSuffix); });
   return names;
 }
 
-std::vector<FrozenRecord> list_frozen(const state::Cluster& cluster) {
+std::vector<FrozenRecord> list_frozen(const state::ClusterDir& cluster) {
   std::vector<FrozenRecord> records;
   for (const std::string& file : record_file_names(cluster)) {
     const std::string name = file.substr(0, file.find(kStopSuffix));
@@ -102,15 +102,15 @@ std::vector<FrozenRecord> list_frozen(const state::Cluster& cluster) {
   return records;
 }
 
-Result<state::WorkLock> lock_freezer(const state::Cluster& cluster, const std::string& name, Timeout timeout) {
+Result<state::WorkLock> lock_freezer(const state::ClusterDir& cluster, const std::string& name, Timeout timeout) {
   return state::WorkLock::acquire(cluster, "the freezer of endpoint " + name, timeout);
 }
 
-Status record_frozen(const state::Cluster& cluster, const std::string& name, const fs::path& freezer_file) {
+Status record_frozen(const state::ClusterDir& cluster, const std::string& name, const fs::path& freezer_file) {
   return create_record_link(freezer_file, freezer_link(cluster, name));
 }
 
-Status freeze_processes(const state::Cluster& cluster, const std::string& name) {
+Status freeze_processes(const state::ClusterDir& cluster, const std::string& name) {
   std::error_code ignored;
   const fs::path file = fs::read_symlink(freezer_link(cluster, name), ignored);
   HELIUM_TRY(limits::Cgroup::set_frozen(file, true));
@@ -118,22 +118,22 @@ Status freeze_processes(const state::Cluster& cluster, const std::string& name) 
   return is_frozen(cluster, name) ? Status() : limits::Cgroup::set_frozen(file, false);
 }
 
-void thaw_processes(const state::Cluster& cluster, const std::string& name) {
+void thaw_processes(const state::ClusterDir& cluster, const std::string& name) {
   (void)limits::Cgroup::set_frozen(freezer_link(cluster, name), false);  // It fails if there is no record or no cgroup.
 }
 
-void remove_frozen_record(const state::Cluster& cluster, const std::string& name) {
+void remove_frozen_record(const state::ClusterDir& cluster, const std::string& name) {
   thaw_processes(cluster, name);
   ::unlink(freezer_link(cluster, name).c_str());
 }
 
-void forget_earlier_pause(const state::Cluster& cluster, const std::string& name) {
+void forget_earlier_pause(const state::ClusterDir& cluster, const std::string& name) {
   if (const Fd dir = open_agent_socket_dir(cluster, name)) ::unlinkat(dir.get(), wire::kPausedAgentSocket, 0);
   remove_frozen_record(cluster, name);
   ::unlink(stop_link(cluster, name).c_str());
 }
 
-bool signal_agent(const state::Cluster& cluster, const std::string& name, int signal) {
+bool signal_agent(const state::ClusterDir& cluster, const std::string& name, int signal) {
   const fs::path pid_file = cluster.endpoint_files(name).pid_file;
   // An agent that pauses after this check has a second to handle the signal before it is frozen.
   if (has_freezer(cluster, name) || requests_freeze(cluster, name)) {

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "control/state/cluster.h"
-#include "control/state/work_lock.h"
+#include "common/state/cluster_dir.h"
+#include "common/state/work_lock.h"
 
 namespace helium::node {
 
@@ -20,11 +20,11 @@ namespace helium::node {
 inline constexpr const char* kFrozenState = "frozen";
 
 // Returns true if the endpoint is recorded as frozen and is not stopping. Only the node can make that true.
-bool is_frozen(const state::Cluster& cluster, const std::string& name);
+bool is_frozen(const state::ClusterDir& cluster, const std::string& name);
 // Returns true if the endpoint's agent asks to be frozen. That stays true after such an agent has been killed.
-bool requests_freeze(const state::Cluster& cluster, const std::string& name);
+bool requests_freeze(const state::ClusterDir& cluster, const std::string& name);
 // Returns true if the endpoint is frozen, or is about to be.
-bool is_paused(const state::Cluster& cluster, const std::string& name);
+bool is_paused(const state::ClusterDir& cluster, const std::string& name);
 
 struct FrozenRecord {
   std::string name;
@@ -32,25 +32,26 @@ struct FrozenRecord {
   std::chrono::nanoseconds age{};  // The time since the freeze, or since the request to stop.
 };
 // Returns the records, newest first, and removes those whose cgroup is gone.
-std::vector<FrozenRecord> list_frozen(const state::Cluster& cluster);
+std::vector<FrozenRecord> list_frozen(const state::ClusterDir& cluster);
 // Returns the endpoints that have a record, including those that are stopping.
-std::set<std::string> frozen_names(const state::Cluster& cluster);
+std::set<std::string> frozen_names(const state::ClusterDir& cluster);
 
 // Held while an endpoint is recorded, frozen or resumed, and while it must stay thawed. Take it before the lock on the
 // machine's capacity.
-Result<state::WorkLock> lock_freezer(const state::Cluster& cluster, const std::string& name,
+Result<state::WorkLock> lock_freezer(const state::ClusterDir& cluster, const std::string& name,
                                      Timeout timeout = state::kWorkLockTimeout);
-Status record_frozen(const state::Cluster& cluster, const std::string& name, const std::filesystem::path& freezer_file);
+Status record_frozen(const state::ClusterDir& cluster, const std::string& name,
+                     const std::filesystem::path& freezer_file);
 // Freezes the processes of a recorded endpoint, unless it is stopping.
-Status freeze_processes(const state::Cluster& cluster, const std::string& name);
+Status freeze_processes(const state::ClusterDir& cluster, const std::string& name);
 // Thaws the processes of a recorded endpoint. It stays paused, and the Freezer freezes it again.
-void thaw_processes(const state::Cluster& cluster, const std::string& name);
+void thaw_processes(const state::ClusterDir& cluster, const std::string& name);
 // Thaws the processes, and removes the record.
-void remove_frozen_record(const state::Cluster& cluster, const std::string& name);
+void remove_frozen_record(const state::ClusterDir& cluster, const std::string& name);
 // Removes all that an earlier agent of the endpoint has left. Call it before a launch.
-void forget_earlier_pause(const state::Cluster& cluster, const std::string& name);
+void forget_earlier_pause(const state::ClusterDir& cluster, const std::string& name);
 
 // Sends the agent a signal that stops it, and ensures that it is not frozen afterwards. Returns false if none runs.
-bool signal_agent(const state::Cluster& cluster, const std::string& name, int signal);
+bool signal_agent(const state::ClusterDir& cluster, const std::string& name, int signal);
 
 }  // namespace helium::node

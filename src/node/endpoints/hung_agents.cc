@@ -46,7 +46,7 @@ void write_unclean_stop_file(const process::DaemonFiles& files) {
 }
 
 // Kills the agent and returns true if it has exited. PostgreSQL's processes die with their agent.
-bool kill_hung_agent(const control::Endpoint& endpoint, const process::DaemonFiles& files) {
+bool kill_hung_agent(const state::Endpoint& endpoint, const process::DaemonFiles& files) {
   if (endpoint.is_primary()) write_unclean_stop_file(files);
   process::signal_daemon(files.pid_file, SIGKILL);
   return process::wait_until_stopped(files.pid_file, kKilledAgentTimeout);
@@ -85,7 +85,7 @@ Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heart
   return std::chrono::duration_cast<Timeout>(unchanged_);
 }
 
-bool wait_for_stop_or_kill(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout timeout) {
+bool wait_for_stop_or_kill(const state::ClusterDir& cluster, const state::Endpoint& endpoint, Timeout timeout) {
   using Clock = HeartbeatWatch::Clock;
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   // Kill a hung agent sooner than its node would, so that the leader does not restart an endpoint that is
@@ -119,7 +119,7 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const control::Endpoin
   return true;
 }
 
-bool kill_if_hung(const state::Cluster& cluster, const control::Endpoint& endpoint, HeartbeatWatch& watch,
+bool kill_if_hung(const state::ClusterDir& cluster, const state::Endpoint& endpoint, HeartbeatWatch& watch,
                   Timeout limit) {
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(files);
@@ -130,7 +130,7 @@ bool kill_if_hung(const state::Cluster& cluster, const control::Endpoint& endpoi
   return kill_hung_agent(endpoint, files);
 }
 
-bool wait_for_agent_exit(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout remaining,
+bool wait_for_agent_exit(const state::ClusterDir& cluster, const state::Endpoint& endpoint, Timeout remaining,
                          Timeout stall_timeout) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
   if (wait_for_stop_or_kill(cluster, endpoint, std::max(remaining, Timeout(0)))) return true;

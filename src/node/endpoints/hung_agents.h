@@ -10,8 +10,8 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
@@ -46,15 +46,15 @@ class HeartbeatWatch {
 
 // Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,
 // but not before it is clear whether the agent hangs.
-bool wait_for_stop_or_kill(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout timeout);
+bool wait_for_stop_or_kill(const state::ClusterDir& cluster, const state::Endpoint& endpoint, Timeout timeout);
 
 // Observes the agent's heartbeat. Kills the agent and returns true if it has been missing for `limit`, unless that is
 // 0.
-bool kill_if_hung(const state::Cluster& cluster, const control::Endpoint& endpoint, HeartbeatWatch& watch,
+bool kill_if_hung(const state::ClusterDir& cluster, const state::Endpoint& endpoint, HeartbeatWatch& watch,
                   Timeout limit);
 
 // Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
-bool wait_for_agent_exit(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout remaining,
+bool wait_for_agent_exit(const state::ClusterDir& cluster, const state::Endpoint& endpoint, Timeout remaining,
                          Timeout stall_timeout);
 
 }  // namespace helium::node

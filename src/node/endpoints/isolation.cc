@@ -36,7 +36,7 @@ DiskFile measure_disk_file(const std::filesystem::path& path) {
 }
 
 // A disk does not shrink while that could lose unlogged tables, or leave too little space beside them.
-uint64_t choose_disk_bytes(const state::Cluster& cluster, const std::filesystem::path& dir, double max_units) {
+uint64_t choose_disk_bytes(const state::ClusterDir& cluster, const std::filesystem::path& dir, double max_units) {
   const auto megabytes =
       static_cast<uint64_t>(static_cast<double>(cluster.config.isolation.disk_bytes >> 20) * max_units);
   const uint64_t bytes = std::max(megabytes << 20, kSandboxDiskBytesMin);
@@ -48,7 +48,7 @@ uint64_t choose_disk_bytes(const state::Cluster& cluster, const std::filesystem:
 }
 
 // Stops frozen endpoints, the oldest first, until the endpoint's disk fits. Stops none if the start would fail anyway.
-Status make_space_for_disk(const state::Cluster& cluster, const control::Endpoint& endpoint, uint64_t bytes,
+Status make_space_for_disk(const state::ClusterDir& cluster, const state::Endpoint& endpoint, uint64_t bytes,
                            double min_units) {
   const std::filesystem::path dir = cluster.endpoint_files(endpoint.name).dir;
   const DiskFile saved = measure_disk_file(dir / kSavedDiskFile);
@@ -106,7 +106,7 @@ Status check_isolation_supported(const state::ClusterConfig& config, std::filesy
   return fail(ErrorCode::kInvalid, "this machine cannot isolate tenants: " + reason);
 }
 
-Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Result<std::vector<std::string>> sandbox_flags(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   if (!cluster.config.isolation.enabled) return std::vector<std::string>();
   HELIUM_TRY(check_isolation_settings(cluster.config));
   // The agent works there as root, so it must find nothing that a tenant may have left.
@@ -115,7 +115,7 @@ Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, co
     return fail(ErrorCode::kInvalid, fmt::format("'{}' was used without a sandbox", dir.string()),
                 "Delete that directory.");
   HELIUM_TRY(publish_sandbox_addresses(cluster));
-  const wire::ComputeUnits units = units_for_launch(cluster, endpoint);
+  const wire::ComputeUnits units = endpoint.units();
   const uint64_t disk_bytes = choose_disk_bytes(cluster, dir, units.max);
   HELIUM_TRY(make_space_for_disk(cluster, endpoint, disk_bytes, units.min));
   return std::vector{fmt::format("--sandbox-disk-bytes={}", disk_bytes),

@@ -7,9 +7,9 @@
 
 #include <filesystem>
 
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
-#include "control/state/config.h"
+#include "common/state/endpoint.h"
+#include "common/state/cluster_dir.h"
+#include "common/state/config.h"
 
 namespace helium::node {
 
@@ -20,7 +20,7 @@ Status check_isolation_supported(const state::ClusterConfig& config, std::filesy
 
 // Returns the flags that make compute_ctl run the endpoint in a sandbox. It stops frozen endpoints if their disk
 // space is needed.
-Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, const control::Endpoint& endpoint);
+Result<std::vector<std::string>> sandbox_flags(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
 // Removes the mount that a killed supervisor has left in the directory of an endpoint that no longer runs.
 void unmount_sandbox(const std::filesystem::path& endpoint_dir);
 

@@ -9,23 +9,25 @@
 namespace helium::node {
 namespace {
 
-std::filesystem::path launch_markers_dir(const state::Cluster& cluster) { return cluster.dir() / "run" / "launches"; }
+std::filesystem::path launch_markers_dir(const state::ClusterDir& cluster) {
+  return cluster.dir() / "run" / "launches";
+}
 
 }  // namespace
 
-void add_launch_marker(const state::Cluster& cluster, const std::string& name) {
+void add_launch_marker(const state::ClusterDir& cluster, const std::string& name) {
   const std::filesystem::path marker = launch_markers_dir(cluster) / name;
   if (::access(marker.c_str(), F_OK) != 0 && make_dirs(marker.parent_path())) std::ofstream(marker).close();
 }
 
-void remove_launch_marker(const state::Cluster& cluster, const std::string& name) {
+void remove_launch_marker(const state::ClusterDir& cluster, const std::string& name) {
   // A launch locks the pid file first, and adds the marker afterwards. So one of the two sides notices the other.
   if (::unlink((launch_markers_dir(cluster) / name).c_str()) == 0 &&
       process::running_pid(cluster.endpoint_files(name).pid_file))
     add_launch_marker(cluster, name);
 }
 
-std::vector<std::string> list_launch_markers(const state::Cluster& cluster) {
+std::vector<std::string> list_launch_markers(const state::ClusterDir& cluster) {
   std::vector<std::string> names;
   std::error_code error;
   for (std::filesystem::directory_iterator it(launch_markers_dir(cluster), error), end; !error && it != end;

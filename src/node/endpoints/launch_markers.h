@@ -9,13 +9,13 @@
 #include <string>
 #include <vector>
 
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
-void add_launch_marker(const state::Cluster& cluster, const std::string& name);
+void add_launch_marker(const state::ClusterDir& cluster, const std::string& name);
 // Removes the marker of an endpoint that was found stopped, unless the endpoint has just been launched again.
-void remove_launch_marker(const state::Cluster& cluster, const std::string& name);
-std::vector<std::string> list_launch_markers(const state::Cluster& cluster);
+void remove_launch_marker(const state::ClusterDir& cluster, const std::string& name);
+std::vector<std::string> list_launch_markers(const state::ClusterDir& cluster);
 
 }  // namespace helium::node

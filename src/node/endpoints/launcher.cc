@@ -35,13 +35,13 @@ bool Reservation::enter() const {
   return limits::Cgroup::join(cgroup_files);
 }
 
-Result<Reservation> reserve_capacity(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+Result<Reservation> reserve_capacity(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   {
     HELIUM_ASSIGN(const state::WorkLock freezer_lock, lock_freezer(cluster, endpoint.name));
     forget_earlier_pause(cluster, endpoint.name);
   }
   if (!cluster.config.compute_limits.enabled) return Reservation();
-  const wire::ComputeUnits units = units_for_launch(cluster, endpoint);
+  const wire::ComputeUnits units = endpoint.units();
   HELIUM_ASSIGN(state::WorkLock lock, lock_capacity(cluster));
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const Result<limits::Cgroup> group = groups.admit(endpoint.name, units);
@@ -58,7 +58,7 @@ Result<Reservation> reserve_capacity(const state::Cluster& cluster, const contro
   return reservation;
 }
 
-void free_space_for_launch(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+void free_space_for_launch(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
   constexpr uintmax_t kFreeBytesMin = 64 << 10;
   const fs::path dir = cluster.endpoint_files(endpoint.name).dir, saved_cache = dir / "kept_cache";
   std::error_code error;
@@ -72,7 +72,7 @@ void free_space_for_launch(const state::Cluster& cluster, const control::Endpoin
                endpoint.name);
 }
 
-Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const control::Endpoint& endpoint, bool takes_over,
+Result<LaunchedCompute> spawn_agent(const state::ClusterDir& cluster, const state::Endpoint& endpoint, bool takes_over,
                                     const std::vector<std::string>& flags) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program("compute_ctl"));
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
@@ -109,10 +109,13 @@ Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const control
   return launched;
 }
 
-Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options) {
+Result<pid_t> spawn_transfer(const state::ClusterDir& cluster, wire::ComputeUnits units,
+                             process::SpawnOptions options) {
   if (!options.environment) options.environment = process::restricted_environment();
   if (!cluster.config.compute_limits.enabled && !cluster.config.isolation.enabled) return process::spawn(options);
-  const control::Endpoint job{.name = "job-" + hex(random_id_bytes()), .tenant = tenant, .is_point_in_time = true};
+  const state::Endpoint job{.name = "job-" + hex(random_id_bytes()),
+                            .api_settings = {.min_units = units.min, .max_units = units.max},
+                            .is_point_in_time = true};
   HELIUM_ASSIGN(const Reservation reservation, reserve_capacity(cluster, job));
   if (cluster.config.isolation.enabled) options.argv.insert(options.argv.begin() + 1, "--sandbox");
   options.before_exec = [&] { return reservation.enter(); };

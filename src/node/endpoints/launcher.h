@@ -9,9 +9,9 @@
 #include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/process/spawn.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "common/state/cluster_dir.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/agents.h"
 
 namespace helium::node {
@@ -27,20 +27,20 @@ struct Reservation {
   bool enter() const;
 };
 // Returns kNoCapacity if the machine cannot guarantee the endpoint's minimum size.
-Result<Reservation> reserve_capacity(const state::Cluster& cluster, const control::Endpoint& endpoint);
+Result<Reservation> reserve_capacity(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
 
 // The part of launch_compute() that needs no stored state. The endpoint's directory must have its registration, and
 // `flags` must name its credentials if authentication is on.
-Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const control::Endpoint& endpoint, bool takes_over,
+Result<LaunchedCompute> spawn_agent(const state::ClusterDir& cluster, const state::Endpoint& endpoint, bool takes_over,
                                     const std::vector<std::string>& flags);
 
 // If the disk has no space for the registration and the log, removes the stopped endpoint's saved cache and prints a
 // message.
-void free_space_for_launch(const state::Cluster& cluster, const control::Endpoint& endpoint);
+void free_space_for_launch(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
 
 // Starts helium_transfer, also in a cluster without isolation. Unless `options` has an environment, it gets
-// process::restricted_environment(). With compute limits, it gets those of the project's largest endpoint, and with
+// process::restricted_environment(). With compute limits, it gets `units`, and with
 // isolation also a sandbox. Errors: kNoCapacity, and those of process::spawn().
-Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options);
+Result<pid_t> spawn_transfer(const state::ClusterDir& cluster, wire::ComputeUnits units, process::SpawnOptions options);
 
 }  // namespace helium::node

@@ -7,9 +7,8 @@
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
 #include "common/base/quantity.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/records/log_limiter.h"
+#include "common/state/error_codes.h"
+#include "common/state/log_limiter.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/sandbox_addresses.h"
 
@@ -25,10 +24,10 @@ Result<limits::EndpointGroups> open_named_groups(const state::ComputeLimitsConfi
   return limits::EndpointGroups(base.child(name), limits::endpoint_capacity(base.available(), memory_bytes));
 }
 
-Status resize_and_clean_up(const state::Cluster& cluster, const std::vector<control::Endpoint>& endpoints) {
+Status resize_and_clean_up(const state::ClusterDir& cluster, const std::vector<state::Endpoint>& endpoints) {
   std::map<std::string, wire::ComputeUnits> wanted;
-  for (const control::Endpoint& each : endpoints) {
-    if (!control::is_temporary(each)) wanted[each.name] = {each.api_settings.min_units, each.api_settings.max_units};
+  for (const state::Endpoint& each : endpoints) {
+    if (!state::is_temporary(each)) wanted[each.name] = {each.api_settings.min_units, each.api_settings.max_units};
   }
   HELIUM_ASSIGN(const state::WorkLock lock, lock_capacity(cluster));
   const Result<limits::EndpointGroups> groups = node::open_endpoint_groups(cluster);
@@ -40,7 +39,7 @@ Status resize_and_clean_up(const state::Cluster& cluster, const std::vector<cont
 }  // namespace
 
 // Several nodes of a cluster can share a kernel, and so can a cluster and its restored copy.
-Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluster) {
+Result<limits::EndpointGroups> open_endpoint_groups(const state::ClusterDir& cluster) {
   std::error_code ignored;
   const std::string identity = cluster.config.cluster_id + std::filesystem::canonical(cluster.dir(), ignored).string();
   const state::NodeId node = cluster.config.own_node;
@@ -51,17 +50,8 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluste
   return groups;
 }
 
-Result<state::WorkLock> lock_capacity(const state::Cluster& cluster) {
+Result<state::WorkLock> lock_capacity(const state::ClusterDir& cluster) {
   return state::WorkLock::acquire(cluster, "the capacity for endpoints");
-}
-
-wire::ComputeUnits units_for_launch(const state::Cluster& cluster, const control::Endpoint& endpoint) {
-  if (!control::is_temporary(endpoint)) return {endpoint.api_settings.min_units, endpoint.api_settings.max_units};
-  wire::ComputeUnits units{wire::kUnitsMin, wire::kUnitsMin};
-  for (const control::Endpoint& other : control::endpoints_on(cluster, {endpoint.tenant, {}})) {
-    if (!control::is_temporary(other)) units.max = std::max(units.max, other.api_settings.max_units);
-  }
-  return units;
 }
 
 Status check_limits_supported(const state::ClusterConfig& config) {
@@ -79,13 +69,12 @@ Status check_limits_supported(const state::ClusterConfig& config) {
 }
 
 Error no_capacity_error(std::string_view resource, double units) {
-  return {control::kNoCapacity,
-          fmt::format("the server has too little free {} for an endpoint of {} CU", resource, units), "",
+  return {kNoCapacity, fmt::format("the server has too little free {} for an endpoint of {} CU", resource, units), "",
           "Suspend another endpoint, lower this endpoint's minimum size, or try again later."};
 }
 
-void update_limits(const state::Cluster& cluster, const std::vector<control::Endpoint>& endpoints) {
-  static control::LogLimiter failures(1);
+void update_limits(const state::ClusterDir& cluster, const std::vector<state::Endpoint>& endpoints) {
+  static LogLimiter failures(1);
   if (!cluster.config.compute_limits.enabled) return;
   if (const Status published = endpoints.empty() ? Status() : publish_sandbox_addresses(cluster);
       !published && failures.admit(""))
@@ -94,7 +83,7 @@ void update_limits(const state::Cluster& cluster, const std::vector<control::End
     log::warn("could not update the limits of an endpoint, and will try again", {{"error", updated.error()}});
 }
 
-Result<limits::MachineLoad> measure_own_machine(const state::Cluster& cluster) {
+Result<limits::MachineLoad> measure_own_machine(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   return groups.measure();
 }

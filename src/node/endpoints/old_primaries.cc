@@ -7,13 +7,12 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/io/process_tree.h"
-#include "control/records/endpoint_records.h"
 #include "node/endpoints/agents.h"
 
 namespace helium::node {
 namespace {
 
-std::filesystem::path primary_lock_file(const state::Cluster& cluster, const TimelineId& timeline) {
+std::filesystem::path primary_lock_file(const state::ClusterDir& cluster, const TimelineId& timeline) {
   return cluster.dir() / "primary_locks" / to_string(timeline);
 }
 
@@ -21,7 +20,7 @@ std::filesystem::path primary_lock_file(const state::Cluster& cluster, const Tim
 
 bool simulates_separate_machines() { return failpoint_is_set(Failpoint::kSeparateMachines); }
 
-void add_primary_lock(const state::Cluster& cluster, const control::Endpoint& endpoint,
+void add_primary_lock(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
                       std::vector<std::string>& argv) {
   if (!endpoint.is_primary() || simulates_separate_machines()) return;
   const std::filesystem::path file = primary_lock_file(cluster, endpoint.timeline);
@@ -35,20 +34,19 @@ void add_primary_lock(const state::Cluster& cluster, const control::Endpoint& en
   argv.insert(argv.end(), {"--primary-lock", file.string()});
 }
 
-void remove_unused_primary_lock(const state::Cluster& cluster, const control::Endpoint& destroyed) {
-  if (control::endpoints_on(cluster, {destroyed.tenant, destroyed.timeline}).empty() &&
-      !is_primary_lock_held(cluster, destroyed.timeline))
+void remove_unused_primary_lock(const state::ClusterDir& cluster, const state::Endpoint& destroyed) {
+  if (!is_primary_lock_held(cluster, destroyed.timeline))
     ::unlink(primary_lock_file(cluster, destroyed.timeline).c_str());
 }
 
-bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timeline) {
+bool is_primary_lock_held(const state::ClusterDir& cluster, const TimelineId& timeline) {
   const Result<Fd> file = open_file(primary_lock_file(cluster, timeline), O_RDONLY);
   struct flock any_term{.l_type = F_WRLCK};
   return file && ::fcntl(file->get(), F_GETLK, &any_term) == 0 && any_term.l_type != F_UNLCK;
 }
 
-void kill_postgres_of(const state::Cluster& cluster, const control::Endpoint& endpoint) {
-  if (!control::is_local(cluster.config, endpoint)) return;
+void kill_postgres_of(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
+  if (!state::is_local(cluster.config, endpoint)) return;
   const std::optional<pid_t> agent = find_local_agent(cluster, endpoint);
   if (agent && !simulates_separate_machines() && !kill_descendants(*agent, std::chrono::seconds(10)))
     print_progress("warning: could not kill all PostgreSQL processes of endpoint {}", endpoint.name);

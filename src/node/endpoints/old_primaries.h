@@ -4,8 +4,8 @@
 
 #pragma once
 
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
@@ -15,16 +15,17 @@ bool simulates_separate_machines();
 
 // Creates the lock file of the endpoint's timeline and adds it to the agent's arguments. Does nothing for a read-only
 // endpoint. Call it under the timeline's WorkLock.
-void add_primary_lock(const state::Cluster& cluster, const control::Endpoint& endpoint, std::vector<std::string>& argv);
+void add_primary_lock(const state::ClusterDir& cluster, const state::Endpoint& endpoint,
+                      std::vector<std::string>& argv);
 
-// Removes the lock file if `destroyed` was the last endpoint of its timeline. Call it under the timeline's WorkLock.
-void remove_unused_primary_lock(const state::Cluster& cluster, const control::Endpoint& destroyed);
+// Removes the lock file after the last endpoint of a timeline was destroyed. Call it under the timeline's WorkLock.
+void remove_unused_primary_lock(const state::ClusterDir& cluster, const state::Endpoint& destroyed);
 
 // Returns true if the PostgreSQL of some primary of the timeline runs on this machine, whatever the state says.
-bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timeline);
+bool is_primary_lock_held(const state::ClusterDir& cluster, const TimelineId& timeline);
 
 // Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped. Does nothing
 // for an endpoint on another node.
-void kill_postgres_of(const state::Cluster& cluster, const control::Endpoint& endpoint);
+void kill_postgres_of(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
 
 }  // namespace helium::node

@@ -4,11 +4,11 @@
 #include <string>
 
 #include "common/sandbox/addresses.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::node {
 
-Status publish_sandbox_addresses(const state::Cluster& cluster) {
+Status publish_sandbox_addresses(const state::ClusterDir& cluster) {
   const state::ClusterConfig& config = cluster.config;
   if (!config.isolation.enabled) return {};
   sandbox::ClusterAddresses addresses{.proxy_port = config.proxy.listen.port};

@@ -2,11 +2,11 @@
 
 #pragma once
 
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
 // Tells the sandboxes on this machine the current addresses of storage and of the nodes.
-Status publish_sandbox_addresses(const state::Cluster& cluster);
+Status publish_sandbox_addresses(const state::ClusterDir& cluster);
 
 }  // namespace helium::node

@@ -11,24 +11,23 @@
 #include "common/base/text/percent_encoding.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/json_documents.h"
 
 namespace helium::node {
 
-Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored) {
+Status restore_system_settings(const state::ClusterDir& cluster, const std::string& name, const std::string& stored) {
   const SettingsReader read = local_settings_reader(cluster, name);
   if (check_settings_file(read, read(kSystemSettingsName), stored) != SettingsFile::kMissing) return {};
   return write_system_settings(cluster.endpoint_files(name).dir / kSystemSettingsName, stored);
 }
 
 std::string encode_system_settings(std::string_view text) {
-  return control::json_text({{"text", percent_encode(text, " !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~\n\t")}});
+  return json_text({{"text", percent_encode(text, " !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~\n\t")}});
 }
 
 Result<std::string> decode_system_settings(const std::string& body) {
   using Fields = std::map<std::string, std::string>;
-  HELIUM_ASSIGN(Fields fields, control::decode_document<Fields>(control::kSystemSettingsKind, body));
+  HELIUM_ASSIGN(Fields fields, decode_document<Fields>("system_settings", body));
   return percent_decode(fields["text"]);
 }
 
@@ -44,7 +43,7 @@ Status write_system_settings(const std::filesystem::path& file, const std::strin
   return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename postgresql.auto.conf", errno);
 }
 
-SettingsReader local_settings_reader(const state::Cluster& cluster, const std::string& name) {
+SettingsReader local_settings_reader(const state::ClusterDir& cluster, const std::string& name) {
   return [dir = cluster.endpoint_files(name).dir](const std::string& file) {
     return read_untrusted_file(dir / file, kSystemSettingsBytesMax);
   };

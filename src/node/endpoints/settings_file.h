@@ -7,11 +7,11 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::node {
 
-Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored);
+Status restore_system_settings(const state::ClusterDir& cluster, const std::string& name, const std::string& stored);
 inline constexpr const char* kSystemSettingsName = "postgresql.auto.conf";
 
 inline constexpr size_t kSystemSettingsBytesMax = 1 << 20;
@@ -27,7 +27,7 @@ Status write_system_settings(const std::filesystem::path& file, const std::strin
 // Reads a file in the directory of an endpoint, which may be on another node. Returns kNotFound if it does not exist.
 using SettingsReader = std::function<Result<std::string>(const std::string& file)>;
 
-SettingsReader local_settings_reader(const state::Cluster& cluster, const std::string& name);
+SettingsReader local_settings_reader(const state::ClusterDir& cluster, const std::string& name);
 
 // What a directory says about the stored settings. The agent reports a file that cannot be read. It renames the file
 // while it tries to start without the settings, and again if they were the reason why PostgreSQL did not start

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "common/base/threads/mutex.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::relay {
 

@@ -11,7 +11,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
-#include "control/state/nodes.h"
+#include "common/state/nodes.h"
 
 namespace helium::relay {
 

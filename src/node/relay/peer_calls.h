@@ -10,7 +10,7 @@
 #include "common/auth/idle_channels.h"
 #include "common/base/threads/mutex.h"
 #include "common/wire/relay/relay.h"
-#include "control/state/nodes.h"
+#include "common/state/nodes.h"
 
 namespace helium::relay {
 

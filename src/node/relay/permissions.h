@@ -6,7 +6,7 @@
 
 #include "common/auth/claims.h"
 #include "common/wire/relay/relay.h"
-#include "control/state/nodes.h"
+#include "common/state/nodes.h"
 
 namespace helium::relay {
 

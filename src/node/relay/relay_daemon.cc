@@ -20,7 +20,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
-#include "control/state/release.h"
+#include "common/state/release.h"
 #include "node/daemons/front.h"
 #include "node/daemons/relay_client.h"
 #include "node/relay/relay.h"
@@ -64,7 +64,7 @@ Result<Fd> accept_locally(const Fd& listener) {
 }
 
 Status serve_relay() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
   if (own == nullptr) return fail(ErrorCode::kInvalid, "this machine is not a node");
   const DirWatch dir(cluster.dir());
@@ -118,7 +118,7 @@ Status serve_relay() {
 
 Error run_relay() {
   output_to_log = true;
-  state::Cluster::acts_as_node = state::Cluster::ignores_invalid_edits = true;
+  state::ClusterDir::acts_as_node = true;
   return serve_relay().error();
 }
 

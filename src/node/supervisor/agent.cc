@@ -22,7 +22,7 @@ namespace {
 using namespace std::chrono_literals;
 
 Status serve_node() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
   const DirWatch dir(cluster.dir());
   HELIUM_ASSIGN(const PeriodicTask marker_watch, start_marker_watch());
@@ -63,7 +63,7 @@ Status serve_node() {
 
 Error run_agent() {
   output_to_log = true;
-  state::Cluster::acts_as_node = state::Cluster::ignores_invalid_edits = true;
+  state::ClusterDir::acts_as_node = true;
   return serve_node().error();
 }
 

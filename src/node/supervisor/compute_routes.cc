@@ -5,7 +5,7 @@
 #include <optional>
 
 #include "common/base/threads/mutex.h"
-#include "control/state/work_lock.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_messages.h"
 #include "node/daemons/node_orders.h"
@@ -14,7 +14,6 @@
 #include "node/endpoints/compute_maintenance.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/saved_assignments.h"
-#include "control/state/tenants/cluster_pool.h"
 #include "node/endpoints/leader_epochs.h"
 
 namespace helium::supervisor {
@@ -25,6 +24,8 @@ constexpr auto kLeaderSilence = std::chrono::seconds(3);
 
 class ComputeService {
  public:
+  explicit ComputeService(state::ClusterDir cluster) : cluster_(std::move(cluster)) {}
+
   Result<node::ComputeReply> execute(const std::string& body) {
     HELIUM_ASSIGN(const auto order, node::decode_message<node::ComputeOrder>(body));
     {
@@ -33,12 +34,12 @@ class ComputeService {
         return fail(ErrorCode::kUnavailable, "another control node has become the leader", "Try again.");
       if (order.action == node::ComputeAction::kList) listed_at_ = Clock::now();
     }
-    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    HELIUM_ASSIGN(const state::ClusterDir cluster, current_cluster());
     if (order.action != node::ComputeAction::kStart && order.action != node::ComputeAction::kThaw)
-      return node::execute_compute_order(*cluster, order);
-    HELIUM_TRY(check_may_launch(*cluster));
-    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(*cluster, state::WorkLock::Mode::kShared));
-    return node::execute_compute_order(*cluster, order);
+      return node::execute_compute_order(cluster, order);
+    HELIUM_TRY(check_may_launch(cluster));
+    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kShared));
+    return node::execute_compute_order(cluster, order);
   }
 
   Status wake(const http::Request& request) {
@@ -47,21 +48,25 @@ class ComputeService {
       // The leader knows the current settings and quotas.
       if (Clock::now() - listed_at_ < kLeaderSilence) return fail(ErrorCode::kExists, "the leader wakes endpoints");
     }
-    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
-    HELIUM_TRY(check_may_launch(*cluster));
+    HELIUM_ASSIGN(const state::ClusterDir cluster, current_cluster());
+    HELIUM_TRY(check_may_launch(cluster));
     // This node's relay has checked the lease and the route.
     HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
-    if (!caller.claims || caller.claims->node != cluster->config.own_node)
+    if (!caller.claims || caller.claims->node != cluster.config.own_node)
       return fail(ErrorCode::kInvalid, "only this node's relay may wake its endpoints");
-    return node::wake_assigned_compute(*cluster, request.params.at("name"));
+    return node::wake_assigned_compute(cluster, request.params.at("name"));
   }
 
-  Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
+  Result<state::ClusterDir> current_cluster() {
+    const MutexLock lock(cluster_mutex_);
+    HELIUM_TRY(cluster_.refresh());
+    return cluster_;
+  }
 
  private:
   using Clock = std::chrono::steady_clock;
 
-  static Status check_may_launch(const state::Cluster& cluster) {
+  static Status check_may_launch(const state::ClusterDir& cluster) {
     HELIUM_TRY(node::check_not_removed(cluster));
     return node::check_not_fenced(cluster);
   }
@@ -69,14 +74,16 @@ class ComputeService {
   Mutex mutex_;
   Clock::time_point listed_at_ GUARDED_BY(mutex_) = Clock::now();
   node::LeaderEpochs epochs_ GUARDED_BY(mutex_);
-  state::ClusterPool clusters_;
+  Mutex cluster_mutex_;
+  state::ClusterDir cluster_ GUARDED_BY(cluster_mutex_);
 };
 
 }  // namespace
 
 Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
-  const auto service = std::make_shared<ComputeService>();
-  HELIUM_TRY(service->borrow_cluster());
+  HELIUM_ASSIGN(state::ClusterDir opened, state::ClusterDir::open());
+  const auto service = std::make_shared<ComputeService>(std::move(opened));
+
   const auto execute = [service](const http::Request& request) {
     return http::Response{200, node::encode_compute_reply(service->execute(request.body)), "application/octet-stream"};
   };
@@ -90,14 +97,14 @@ Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
   std::vector<PeriodicTask> tasks;
   const auto budget = std::make_shared<node::SavedCacheBudget>();
   tasks.emplace_back(std::chrono::seconds(5), PeriodicTask::FirstRun::kAfterInterval, [service, budget] {
-    if (const auto cluster = service->borrow_cluster()) budget->enforce(**cluster);
+    if (const auto cluster = service->current_cluster()) budget->enforce(*cluster);
   });
   tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kImmediately,
                      [service, budget, maintenance = std::make_shared<node::ComputeMaintenance>(*budget)] {
-                       if (const auto cluster = service->borrow_cluster()) maintenance->tick(**cluster);
+                       if (const auto cluster = service->current_cluster()) maintenance->tick(*cluster);
                      });
   tasks.emplace_back(std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately, [service] {
-    if (const auto cluster = service->borrow_cluster()) node::delete_removed_endpoints(**cluster);
+    if (const auto cluster = service->current_cluster()) node::delete_removed_endpoints(*cluster);
   });
   return tasks;
 }

@@ -9,10 +9,10 @@ namespace helium::supervisor {
 namespace {
 
 // Puts the key into each credentials file that has another one. The processes reread their files by themselves.
-Status install_key(const state::Cluster& cluster, const auth::SecretKey& key) {
+Status install_key(const state::ClusterDir& cluster, const auth::SecretKey& key) {
   std::optional<auth::Keyring> keyring;  // On a control node, its lock keeps others from writing the same files.
   if (cluster.config.runs_role(state::NodeRole::kControl)) {
-    HELIUM_ASSIGN(keyring, state::open_keys(cluster));
+    HELIUM_ASSIGN(keyring, state::read_keys(cluster));
   }
   const std::filesystem::path dir = state::keys_dir(cluster);
   std::error_code error;
@@ -28,7 +28,7 @@ Status install_key(const state::Cluster& cluster, const auth::SecretKey& key) {
 
 }  // namespace
 
-Status KeyRenewal::describe(const state::Cluster& cluster, node::NodeReport& report) {
+Status KeyRenewal::describe(const state::ClusterDir& cluster, node::NodeReport& report) {
   if (!cluster.config.has_network()) return {};  // Only TLS needs the key.
   const std::filesystem::path dir = state::keys_dir(cluster);
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(dir));
@@ -46,7 +46,7 @@ Status KeyRenewal::describe(const state::Cluster& cluster, node::NodeReport& rep
   return {};
 }
 
-Status KeyRenewal::switch_to(const state::Cluster& cluster, const std::string& accepted_key) {
+Status KeyRenewal::switch_to(const state::ClusterDir& cluster, const std::string& accepted_key) {
   const std::filesystem::path dir = state::keys_dir(cluster);
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> next, auth::read_next_node_identity(dir));
   if (!next || state::format_node_key(next->key.public_key()) != accepted_key) return {};

@@ -6,7 +6,7 @@
 
 #pragma once
 
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::supervisor {
@@ -14,9 +14,9 @@ namespace helium::supervisor {
 class KeyRenewal {
  public:
   // Sets `key` and `next_key` of the report, and begins a renewal if one is due. Returns the errors of file I/O.
-  Status describe(const state::Cluster& cluster, node::NodeReport& report);
+  Status describe(const state::ClusterDir& cluster, node::NodeReport& report);
   // Makes all processes of the node use the next key, if it is `accepted_key`.
-  Status switch_to(const state::Cluster& cluster, const std::string& accepted_key);
+  Status switch_to(const state::ClusterDir& cluster, const std::string& accepted_key);
 
  private:
   bool is_installed_ = false;  // True if all credentials files are known to have the key of keys/node.

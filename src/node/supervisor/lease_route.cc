@@ -3,14 +3,14 @@
 #include <memory>
 
 #include "common/base/threads/mutex.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 #include "node/daemons/relay_messages.h"
 
 namespace helium::supervisor {
 
 Status add_lease_route(http::Server& server) {
-  HELIUM_ASSIGN(state::Cluster opened, state::Cluster::open());
-  const auto grant = [cluster = std::make_shared<state::Cluster>(std::move(opened)),
+  HELIUM_ASSIGN(state::ClusterDir opened, state::ClusterDir::open());
+  const auto grant = [cluster = std::make_shared<state::ClusterDir>(std::move(opened)),
                       mutex = std::make_shared<Mutex>()](const http::Request& request) {
     const Result<node::LeaseRequest> lease = node::decode_message<node::LeaseRequest>(request.body);
     if (!lease) return http::error_response(lease.error());

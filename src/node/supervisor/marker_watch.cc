@@ -4,11 +4,10 @@
 
 #include "common/base/log.h"
 #include "common/object_store/marker.h"
-#include "control/state/work_lock.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/etcd_trust.h"
+#include "node/daemons/etcd_daemon.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/frozen_records.h"
@@ -16,7 +15,7 @@
 namespace helium::supervisor {
 namespace {
 
-Status stop_fenced_node(const state::Cluster& cluster) {
+Status stop_fenced_node(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   std::vector<node::Daemon> daemons = node::all_daemons(cluster);
   if (node::has_etcd_member(cluster))
@@ -32,7 +31,7 @@ Status stop_fenced_node(const state::Cluster& cluster) {
 
 class MarkerWatch {
  public:
-  explicit MarkerWatch(state::Cluster cluster) : cluster_(std::move(cluster)) {}
+  explicit MarkerWatch(state::ClusterDir cluster) : cluster_(std::move(cluster)) {}
 
   void tick() {
     const auto now = std::chrono::steady_clock::now();
@@ -60,7 +59,7 @@ class MarkerWatch {
     return marker_->check();
   }
 
-  state::Cluster cluster_;
+  state::ClusterDir cluster_;
   std::shared_ptr<Marker> marker_;
   S3Access access_;
   std::chrono::steady_clock::time_point retry_at_, check_at_;
@@ -70,7 +69,7 @@ class MarkerWatch {
 }  // namespace
 
 Result<PeriodicTask> start_marker_watch() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   if (!cluster.config.has_network()) return PeriodicTask();  // Its storage daemons check the only marker.
   return PeriodicTask(std::chrono::milliseconds(500), PeriodicTask::FirstRun::kImmediately,
                       [watch = std::make_shared<MarkerWatch>(std::move(cluster))] { watch->tick(); });

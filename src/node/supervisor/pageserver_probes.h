@@ -10,7 +10,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::supervisor {
 
@@ -23,10 +23,10 @@ class PageserverProbes {
   std::set<uint64_t> unreachable() const;
 
  private:
-  explicit PageserverProbes(state::Cluster cluster);
+  explicit PageserverProbes(state::ClusterDir cluster);
   void probe_all();
 
-  state::Cluster cluster_;  // Only task_ uses it.
+  state::ClusterDir cluster_;  // Only task_ uses it.
   mutable Mutex mutex_;
   std::set<uint64_t> unreachable_ GUARDED_BY(mutex_);
   PeriodicTask task_;

@@ -5,21 +5,20 @@
 #include "common/base/log.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/keys.h"
 #include "node/daemons/node_orders.h"
+#include "common/auth/credentials.h"
 
 namespace helium::supervisor {
 
 using namespace std::chrono_literals;
 
 Result<std::unique_ptr<Reporter>> Reporter::start(std::function<node::NodeReport()> make_report) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   return std::unique_ptr<Reporter>(new Reporter(std::move(cluster), std::move(make_report)));
 }
 
 // applied_digest_ starts empty, so the first response has orders. Applying them again repairs damaged files.
-Reporter::Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report)
+Reporter::Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report)
     : make_report_(std::move(make_report)), cluster_(std::move(cluster)) {
   task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { follow_control_nodes(); }};
 }
@@ -90,12 +89,18 @@ Status Reporter::apply(const node::ReportResponse& response) {
     HELIUM_TRY(node::apply_orders(cluster_, response.orders));
     HELIUM_ASSIGN(const node::NodeOrders saved, node::read_applied_orders(cluster_));
     applied = saved.digest;
-  } else if (state::etcd::is_follower(cluster_.dir())) {
-    // A follower gets the same content through its replica, and confirms the orders when that is in effect.
-    HELIUM_ASSIGN(const state::Revision revision, cluster_.state().records().revision());
-    if (revision < response.orders.revision) return {};
+  } else {
+    // A control node gets the same content through its state, and confirms the orders when that is in effect.
     HELIUM_TRY(cluster_.refresh());
-    HELIUM_TRY(state::publish_trust(cluster_));
+    HELIUM_ASSIGN(const state::ClusterConfig ordered, state::decode_config(response.orders.config));
+    HELIUM_ASSIGN(const auth::Keyring keys, state::read_keys(cluster_));
+    if (cluster_.config.revision < ordered.revision) return {};
+    for (const auto& [name, text] : response.orders.credentials) {
+      HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(text));
+      const std::optional<auth::Claims> claims = auth::unverified_claims(credentials.token);
+      if (!claims || auth::encode_credentials(keys.credentials_for(*claims)) != text) return {};
+    }
+    HELIUM_TRY(state::follow_keyring(cluster_, keys));
   }
   const MutexLock lock(mutex_);
   applied_digest_ = applied;

@@ -6,7 +6,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 #include "node/daemons/node_messages.h"
 #include "node/supervisor/key_renewal.h"
 
@@ -23,7 +23,7 @@ class Reporter {
   std::string last_error() const;
 
  private:
-  Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report);
+  Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report);
   void follow_control_nodes();
   void report_repeatedly(const HostPort& control);
   Status report_to(const HostPort& control);
@@ -31,7 +31,7 @@ class Reporter {
 
   const std::function<node::NodeReport()> make_report_;
   Mutex cluster_mutex_;
-  state::Cluster cluster_ GUARDED_BY(cluster_mutex_);
+  state::ClusterDir cluster_ GUARDED_BY(cluster_mutex_);
   KeyRenewal renewal_ GUARDED_BY(cluster_mutex_);
   std::string renewal_error_ GUARDED_BY(cluster_mutex_);
   mutable Mutex mutex_;

@@ -9,13 +9,12 @@
 #include "common/base/log.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
-#include "control/state/release.h"
-#include "control/state/work_lock.h"
+#include "common/state/release.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/disk_check.h"
 #include "node/daemons/front.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/etcd_trust.h"
+#include "node/daemons/etcd_daemon.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 
@@ -46,7 +45,7 @@ bool is_outdated(const node::Daemon& daemon, pid_t pid) {
 }
 
 // Tells the running safekeepers and pageservers which brokers exist (docs/protocols/broker.md).
-Status write_broker_list(const state::Cluster& cluster) {
+Status write_broker_list(const state::ClusterDir& cluster) {
   std::string text;
   for (const HostPort& control : cluster.config.control_addresses())
     text += to_string(HostPort{control.host, cluster.config.storage_broker.port}) + "\n";
@@ -71,11 +70,11 @@ std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesys
 }  // namespace
 
 Result<std::unique_ptr<Supervisor>> Supervisor::start() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   return std::unique_ptr<Supervisor>(new Supervisor(std::move(cluster)));
 }
 
-Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
+Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
     HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
     return node::check_disk(dir);
@@ -108,7 +107,6 @@ void Supervisor::reconcile() {
   std::vector<node::Daemon> daemons = node::all_daemons(cluster_);
   if (node::has_etcd_member(cluster_)) {
     daemons.push_back(node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
-    (void)node::update_etcd_trust(cluster_, daemons.back());  // The next call repeats it.
   }
   for (const node::Daemon& daemon : daemons) {
     if (daemon.id == node::kNodeAgentId) {

@@ -7,7 +7,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/io/net.h"
-#include "control/state/cluster.h"
+#include "common/state/cluster_dir.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::supervisor {
@@ -45,13 +45,13 @@ class Supervisor {
     PeriodicTask check;
   };
 
-  explicit Supervisor(state::Cluster cluster);
+  explicit Supervisor(state::ClusterDir cluster);
   // Starts the daemons that are missing, and stops those that the node should no longer run.
   void reconcile();
   // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
   void watch(const std::string& name, std::function<Status()> check);
 
-  state::Cluster cluster_;                           // Only task_ uses it.
+  state::ClusterDir cluster_;                        // Only task_ uses it.
   std::map<std::string, RestartSchedule> restarts_;  // Only task_ uses it.
   std::map<std::string, HostPort> addresses_;        // Where each daemon is checked. Only task_ uses it.
   std::set<pid_t> stopping_;  // The unwanted daemons that have been signaled. Only task_ uses it.

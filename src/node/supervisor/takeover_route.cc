@@ -3,7 +3,7 @@
 #include "common/base/log.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
-#include "control/state/work_lock.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
@@ -13,7 +13,7 @@ namespace helium::supervisor {
 namespace {
 
 // A restore from a copy of the object store has the right key too, but it has not claimed this node's store.
-Status check_restore_owns_store(const state::Cluster& cluster, const node::Takeover& takeover) {
+Status check_restore_owns_store(const state::ClusterDir& cluster, const node::Takeover& takeover) {
   HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store(cluster.object_store().value()));
   HELIUM_ASSIGN(const std::optional<MarkerRecord> owner, read_marker(*store, cluster.config.cluster_id));
   if (owner && owner->version.incarnation == takeover.incarnation && owner->store_id == takeover.store_id) return {};
@@ -21,7 +21,7 @@ Status check_restore_owns_store(const state::Cluster& cluster, const node::Takeo
 }
 
 Status serve_takeover(const std::string& request) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   const auto verify = [&] {
     return node::verify_takeover(request, cluster.config.own_node,
                                  node::read_applied_orders(cluster).value_or(node::NodeOrders()));

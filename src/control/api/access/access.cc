@@ -3,10 +3,10 @@
 #include <strings.h>
 
 #include "control/api/access/authorize.h"
-#include "control/people/records.h"
-#include "control/people/sessions.h"
-#include "control/people/sso.h"
-#include "control/records/error_codes.h"
+#include "control/features/people/records.h"
+#include "control/features/people/sessions.h"
+#include "control/features/people/sso.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {
@@ -17,8 +17,7 @@ std::string cookie_name(const state::Cluster& cluster, std::string_view purpose)
 
 people::User load_caller(const state::Cluster& cluster, const std::string& id) {
   Result<people::User> user = people::load_user(cluster, id);
-  if (!user && user.error().code == control::kObjectNotFound)
-    reject_request(control::kUnauthenticated, "this user was removed");
+  if (!user && user.error().code == kObjectNotFound) reject_request(kUnauthenticated, "this user was removed");
   return or_throw(std::move(user));
 }
 
@@ -28,22 +27,21 @@ control::ApiKey authenticate_key(const state::Cluster& cluster, const http::Requ
   Result<control::ApiKey> key = control::authenticate(cluster, is_bearer ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return or_throw(std::move(key));
   if (is_bearer)
-    reject_request(control::kUnauthenticated, "this API key is unknown or was revoked",
+    reject_request(kUnauthenticated, "this API key is unknown or was revoked",
                    "Ask the server's operator for a new key.");
-  reject_request(control::kUnauthenticated, "the request has no API key",
-                 "Send one in the header 'Authorization: Bearer KEY'.");
+  reject_request(kUnauthenticated, "the request has no API key", "Send one in the header 'Authorization: Bearer KEY'.");
 }
 
 // Sets the user of a personal key. It also rejects an organization's key whose creator is no longer an admin. Such a
 // key has not been revoked if a sign-in has changed the creator's groups.
 void identify_key_user(const state::Cluster& cluster, const control::ApiKey& key, Caller& caller) {
   if (!key.source_user.empty() && !people::is_admin(cluster, {.user = key.source_user}, key.organization))
-    reject_request(control::kUnauthenticated, "the user who created this API key is no longer an admin",
+    reject_request(kUnauthenticated, "the user who created this API key is no longer an admin",
                    "Ask an admin of the organization for a new key.");
   if (key.user.empty()) return;
   caller.user = load_caller(cluster, key.user);
   if (caller.user->is_sso() && state::unix_millis() > caller.user->signed_in_at + people::kSsoKeyDays * people::kDayMs)
-    reject_request(control::kUnauthenticated,
+    reject_request(kUnauthenticated,
                    fmt::format("the user of this API key has not signed in for {} days", people::kSsoKeyDays),
                    "Sign in to the console to use the key again.");
 }
@@ -76,20 +74,20 @@ control::ApiKey authenticate_again(const state::Cluster& cluster, const std::str
     identify_key_user(cluster, key, caller);
     return key;
   }
-  reject_request(control::kUnauthenticated, "the API key was revoked or has expired");
+  reject_request(kUnauthenticated, "the API key was revoked or has expired");
 }
 
 people::Organization path_organization(const Call& call) {
   for (const people::Organization& each : visible_organizations(call)) {
     if (each.id == call.path.at("organization")) return each;
   }
-  reject_request(control::kObjectNotFound, "organization not found");
+  reject_request(kObjectNotFound, "organization not found");
 }
 
 std::string choose_organization(const Call& call, const Input& requested) {
   std::vector<people::Organization> candidates = visible_organizations(call);
   if (requested) std::erase_if(candidates, [&](const auto& each) { return each.id != requested.text(); });
-  if (candidates.empty()) reject_request(control::kObjectNotFound, "organization not found");
+  if (candidates.empty()) reject_request(kObjectNotFound, "organization not found");
   const auto writable = std::ranges::find_if(candidates, [&](const people::Organization& each) {
     return role_in(call.key, call.caller, each.id) != people::Role::kViewer;
   });

@@ -3,7 +3,7 @@
 
 #include "common/http/message.h"
 #include "control/api/call.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::api {
 

@@ -1,6 +1,6 @@
 #include "control/api/access/audit.h"
 
-#include "control/records/log_limiter.h"
+#include "common/state/log_limiter.h"
 
 namespace helium::api {
 
@@ -63,10 +63,10 @@ void audit_change(const CallContext& call, const Route& route) {
 }
 
 void audit_refusal(const CallContext& call, const Error& error) {
-  if (error.code != control::kUnauthenticated && error.code != control::kPermissionDenied) return;
+  if (error.code != kUnauthenticated && error.code != kPermissionDenied) return;
   // Anyone who reaches the server can cause refusals, from any address, and their entries stay for 90 days. So callers
   // without credentials share two small allowances, and their entries have no text that they chose.
-  static control::LogLimiter known_callers(60), unknown_callers(10);
+  static LogLimiter known_callers(60), unknown_callers(10);
   const bool is_known = call.key.id != 0 || call.caller.user;
   const std::optional<uint64_t> left_out =
       is_known ? known_callers.admit(fmt::format("{} {}", call.key.id, call.caller.user ? call.caller.user->id : ""))

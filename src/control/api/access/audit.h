@@ -5,7 +5,7 @@
 #pragma once
 
 #include "control/api/call_context.h"
-#include "control/people/audit_log.h"
+#include "control/features/people/audit_log.h"
 
 namespace helium::api {
 

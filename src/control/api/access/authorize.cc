@@ -6,9 +6,9 @@
 
 #include "common/wire/route.h"
 #include "control/core/branch_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/documents.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -154,7 +154,7 @@ const state::TimelineConfig* timeline_of_path(const CallContext& call) {
     if (call.path.contains(name)) id = call.path.at(name);
   }
   if (call.path.contains("endpoint"))
-    id = control::find_endpoint_by_id(call.cluster, call.path.at("endpoint")).value_or(control::Endpoint()).branch_id;
+    id = control::find_endpoint_by_id(call.cluster, call.path.at("endpoint")).value_or(state::Endpoint()).branch_id;
   return tenant != nullptr && !id.empty() ? control::find_branch_by_id(*tenant, id) : nullptr;
 }
 

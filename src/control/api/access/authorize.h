@@ -2,7 +2,7 @@
 #pragma once
 
 #include "control/api/call_context.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::api {
 

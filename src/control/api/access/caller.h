@@ -2,8 +2,8 @@
 #pragma once
 
 #include "control/core/api_keys.h"
-#include "control/people/session_records.h"
-#include "control/people/users.h"
+#include "control/features/people/session_records.h"
+#include "control/features/people/users.h"
 
 namespace helium::api {
 

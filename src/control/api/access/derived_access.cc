@@ -7,7 +7,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
 #include "control/core/webhooks/records.h"
-#include "control/people/audit_log.h"
+#include "control/features/people/audit_log.h"
 
 namespace helium::api {
 namespace {
@@ -16,7 +16,7 @@ Result<bool> user_has_role(const state::Cluster& cluster, const std::string& id,
                            people::Role needed) {
   if (id.empty()) return true;
   const Result<people::User> user = people::load_user(cluster, id);
-  if (!user && user.error().code != control::kObjectNotFound) return fail(user.error());
+  if (!user && user.error().code != kObjectNotFound) return fail(user.error());
   return user && user->role_in(organization) >= needed;
 }
 
@@ -46,7 +46,7 @@ void stage_end_of_grant(state::Cluster& cluster, const state::Document& document
     body["fetch_error"] = "this JWKS admits nobody, because the key or the user that added it has lost access";
     cluster.stage({control::kJwksKeysKind, document.id});
   }
-  cluster.stage({document.kind, document.id, document.owner, control::json_text(body)});
+  cluster.stage({document.kind, document.id, document.owner, json_text(body)});
   cluster.stage(
       people::audit_document({.kind = "change",
                               .action = "disable " + document.kind,

@@ -3,9 +3,9 @@
 #include "control/api/access/authorize.h"
 #include "control/api/access/user_view.h"
 #include "control/api/call.h"
-#include "control/people/audit_log.h"
-#include "control/people/invitations.h"
-#include "control/people/sessions.h"
+#include "control/features/people/audit_log.h"
+#include "control/features/people/invitations.h"
+#include "control/features/people/sessions.h"
 
 namespace helium::api {
 namespace {
@@ -66,17 +66,16 @@ people::User set_member_role(Call& call, std::optional<people::Role> role) {
     return user.membership_in(organization) == people::Role::kAdmin;
   };
   return or_throw(people::update_user(call.cluster, call.path["member"], [&](people::User& user) -> Status {
-    if (!user.membership_in(organization)) return fail(control::kObjectNotFound, "user not found");
+    if (!user.membership_in(organization)) return fail(kObjectNotFound, "user not found");
     if (role) user.roles[organization] = *role;
     if (!role) user.roles.erase(organization);
     if (user.membership_in(organization) != role)
-      return fail(control::kNotAllowed, "this user's role comes from a group of the identity provider",
+      return fail(kNotAllowed, "this user's role comes from a group of the identity provider",
                   "Change the user's groups there.");
     HELIUM_ASSIGN(std::vector<people::User> admins, people::list_users(call.cluster));
     std::erase_if(admins, std::not_fn(is_admin));
     if (admins.size() == 1 && admins[0].id == user.id && !is_admin(user) && !is_authorized(call, Permission::kOperator))
-      return fail(control::kNotAllowed, "this user is the organization's last admin",
-                  "Make another user an admin first.");
+      return fail(kNotAllowed, "this user is the organization's last admin", "Make another user an admin first.");
     call.audit_details = {{"email", user.email}, {"role", role ? people::role_name(*role) : "none"}};
     return {};
   }));
@@ -137,7 +136,7 @@ json withdraw_invitation(Call& call) {
     call.audit_details["email"] = each.email;
     return nullptr;
   }
-  reject_request(control::kObjectNotFound, "invitation not found");
+  reject_request(kObjectNotFound, "invitation not found");
 }
 
 json list_all_users(Call& call) {

@@ -2,13 +2,13 @@
 
 #include <fmt/format.h>
 
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {
 
 Status deny(std::string message, std::string hint = "") {
-  return fail(control::kPermissionDenied, std::move(message), std::move(hint));
+  return fail(kPermissionDenied, std::move(message), std::move(hint));
 }
 
 Status deny_protected(const AccessFacts& facts, std::string_view action) {
@@ -38,7 +38,7 @@ Status check_kind_of_caller(Permission permission, const AccessFacts& facts) {
 Status check_role(Permission permission, const AccessFacts& facts, people::Role needed) {
   HELIUM_TRY(check_kind_of_caller(permission, facts));
   if (facts.scope.empty()) return {};
-  if (!facts.role) return fail(control::kObjectNotFound, facts.scope + " not found");
+  if (!facts.role) return fail(kObjectNotFound, facts.scope + " not found");
   if (*facts.role >= needed) return {};
   return deny(fmt::format("this request needs the role {}, but you have the role {}", people::role_name(needed),
                           people::role_name(*facts.role)),

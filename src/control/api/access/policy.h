@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "control/people/users.h"
+#include "control/features/people/users.h"
 
 namespace helium::api {
 

@@ -4,9 +4,9 @@
 
 #include "control/api/access/authorize.h"
 #include "control/core/branch_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint.h"
-#include "control/records/error_codes.h"
+#include "control/store/documents.h"
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {
@@ -25,9 +25,8 @@ void check_restricted_branch_options(const Call& call, const Input& branch) {
   if (!call.key.is_restricted()) return;
   if (branch["parent_id"].text(call.key.branches_of) != call.key.branches_of || branch["parent_lsn"] ||
       branch["parent_timestamp"])
-    reject_request(
-        control::kPermissionDenied,
-        fmt::format("this API key can create branches only from the current state of {}", call.key.branches_of));
+    reject_request(kPermissionDenied, fmt::format("this API key can create branches only from the current state of {}",
+                                                  call.key.branches_of));
   if (branch) branch.check_known_fields({"name", "parent_id", "expires_at", "protected", "init_source"});
   branch["init_source"].one_of({"parent-data"});
 }
@@ -36,7 +35,7 @@ state::TimelineConfig& branch_or_key_parent(Call& call, const std::string& branc
   if (!call.key.is_restricted() || branch_id != call.key.branches_of) return call.branch(branch_id);
   state::TimelineConfig* parent = control::find_branch_by_id(call.project(), branch_id);
   if (parent == nullptr || !parent->branch.is_listed())
-    reject_request(control::kObjectNotFound, "the parent branch of this API key was deleted");
+    reject_request(kObjectNotFound, "the parent branch of this API key was deleted");
   return *parent;
 }
 
@@ -49,12 +48,10 @@ void claim_branch(Call& call, state::TimelineConfig& timeline, state::UnixMillis
                 [&](const std::string& id) { return !is_authorized(call, Permission::kUseBranch, {.branch_id = id}); });
   const auto is_live = [&](const std::string& id) { return !control::find_branch_by_id(tenant, id)->branch.deleted; };
   if (std::ranges::count_if(ids, is_live) >= kBranchesPerKey)
-    reject_request(control::kNotAllowed,
-                   fmt::format("this API key has reached its limit of {} branches", kBranchesPerKey),
+    reject_request(kNotAllowed, fmt::format("this API key has reached its limit of {} branches", kBranchesPerKey),
                    "Delete one first.");
   ids.push_back(timeline.branch.id);
-  call.cluster.stage(
-      {control::kKeyBranchesKind, std::to_string(call.key.id), call.key.project, control::json_text(ids)});
+  call.cluster.stage({control::kKeyBranchesKind, std::to_string(call.key.id), call.key.project, json_text(ids)});
   if (timeline.branch.expires_at == 0) timeline.branch.expires_at = now + kDefaultLifetimeMs;
 }
 
@@ -62,7 +59,7 @@ void check_restricted_lifetime(const Call& call, const state::Branch& branch, st
   const state::UnixMillis latest = (branch.created_at != 0 ? branch.created_at : now) + kLifetimeDaysMax * 24 * kHourMs;
   if (call.key.is_restricted() && (branch.is_protected || branch.expires_at == 0 || branch.expires_at > latest))
     reject_request(
-        control::kPermissionDenied,
+        kPermissionDenied,
         fmt::format("the branches of this API key must expire within {} days of their creation", kLifetimeDaysMax),
         "Ask a person to keep the branch for longer.");
 }
@@ -71,14 +68,14 @@ void check_restricted_endpoints(Call& call, const control::Operation& operation,
                                 const state::TimelineConfig& timeline) {
   if (!call.key.is_restricted()) return;
   auto count =
-      static_cast<size_t>(std::ranges::count(call.endpoints_of(timeline), false, &control::Endpoint::is_point_in_time) +
+      static_cast<size_t>(std::ranges::count(call.endpoints_of(timeline), false, &state::Endpoint::is_point_in_time) +
                           std::ranges::count(operation.steps, control::StepKind::kPutEndpoint, &control::Step::kind));
   for (const control::Operation& other : or_throw(control::open_operations(call.cluster, operation.tenant))) {
     if (other.branch_id == timeline.branch.id)
       count += std::ranges::count(other.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
   }
   if (count >= kEndpointsPerKeyBranch)
-    reject_request(control::kNotAllowed,
+    reject_request(kNotAllowed,
                    fmt::format("a branch of this API key can have at most {} endpoints", kEndpointsPerKeyBranch));
 }
 

@@ -5,7 +5,7 @@
 
 #include "control/api/call.h"
 #include "control/core/operations/operation.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::api {
 

@@ -3,14 +3,14 @@
 #include "control/api/access/audit.h"
 #include "control/api/access/user_view.h"
 #include "control/api/call.h"
-#include "control/people/attempt_limiter.h"
-#include "control/people/invitations.h"
-#include "control/people/passwords.h"
-#include "control/people/records.h"
-#include "control/people/session_records.h"
-#include "control/people/sessions.h"
-#include "control/people/sso.h"
-#include "control/state/names.h"
+#include "control/features/people/attempt_limiter.h"
+#include "control/features/people/invitations.h"
+#include "control/features/people/passwords.h"
+#include "control/features/people/records.h"
+#include "control/features/people/session_records.h"
+#include "control/features/people/sessions.h"
+#include "control/features/people/sso.h"
+#include "common/state/names.h"
 
 namespace helium::api {
 namespace {
@@ -20,7 +20,7 @@ people::AttemptLimiter sso_attempts({.concurrent = 8, .per_address = 60});
 
 // Throws unless `password` is that of `user`. It behaves the same for a wrong password and for a missing user.
 void check_user_password(Call& call, const std::string& email, const std::optional<people::User>& user,
-                         const std::string& password, ErrorCode code = control::kUnauthenticated) {
+                         const std::string& password, ErrorCode code = kUnauthenticated) {
   const people::AttemptLimiter::Turn turn = or_throw(password_attempts.wait_for_turn({call.request.peer, email}));
   const Result<bool> matches = people::matches_password(user ? user->password_hash : "", password);
   if (matches == false) {
@@ -76,7 +76,7 @@ json sign_out(Call& call) {
 
 people::SsoSettings enabled_sso_settings(const Call& call) {
   people::SsoSettings settings = or_throw(people::load_sso_settings(call.cluster));
-  if (settings.issuer.empty()) reject_request(control::kNotAllowed, "single sign-on is not set up on this server");
+  if (settings.issuer.empty()) reject_request(kNotAllowed, "single sign-on is not set up on this server");
   return settings;
 }
 
@@ -155,10 +155,9 @@ json update_own_user(Call& call) {
   std::string hash;
   if (const Input password = call.body["password"]) {
     if (user.is_sso() || user.email.empty())
-      reject_request(control::kNotAllowed, "this account does not sign in with a password");
+      reject_request(kNotAllowed, "this account does not sign in with a password");
     if (needs_current_password(call))
-      check_user_password(call, user.email, user, call.body["current_password"].required().text(),
-                          control::kPermissionDenied);
+      check_user_password(call, user.email, user, call.body["current_password"].required().text(), kPermissionDenied);
     hash = or_throw(people::hash_password(password.text()));
     call.audit_details["password"] = "changed";
   }
@@ -167,7 +166,7 @@ json update_own_user(Call& call) {
     if (hash.empty()) return {};
     // The check of the current password may have waited for a long time.
     if (stored.password_hash != user.password_hash)
-      return fail(control::kPermissionDenied, "the password has changed in the meantime", "Sign in again.");
+      return fail(kPermissionDenied, "the password has changed in the meantime", "Sign in again.");
     stored.password_hash = hash;
     HELIUM_ASSIGN(const auto removals, people::session_removals(call.cluster, user.id, call.caller.session->id));
     return call.cluster.state().put(removals);

@@ -1,7 +1,7 @@
 // Handlers for the settings of single sign-on.
 #include "control/api/call.h"
-#include "control/people/sessions.h"
-#include "control/people/sso.h"
+#include "control/features/people/sessions.h"
+#include "control/features/people/sso.h"
 
 namespace helium::api {
 namespace {
@@ -42,7 +42,7 @@ json put_sso_settings(Call& call) {
         people::role_name(mapping.role);
   }
   if (const Result<json> provider = people::discover_provider(settings.issuer); !provider)
-    reject_request(control::kInvalidRequest, "could not use the identity provider: " + provider.error().detail);
+    reject_request(kInvalidRequest, "could not use the identity provider: " + provider.error().detail);
   or_throw(people::store_sso_settings(call.cluster, settings));
   return show_sso_settings(call);
 }

@@ -14,7 +14,7 @@
 #include "control/clients/storage_api.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {
@@ -23,16 +23,16 @@ constexpr std::chrono::seconds kStatisticsTimeout{3};
 constexpr int64_t kSampleSpacingSeconds = 5;
 
 // Returns the agent's response, or nullopt if the endpoint is not running.
-Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, const control::Endpoint& endpoint,
+Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, const state::Endpoint& endpoint,
                                              const std::string& topic) {
-  const auto is_running = [&] { return control::compute_state(cluster, endpoint) == control::ComputeState::kRunning; };
+  const auto is_running = [&] { return control::compute_state(cluster, endpoint) == state::ComputeState::kRunning; };
   if (!is_running()) return std::nullopt;
   const Result<std::string> text =
       http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/statistics/" + topic, "", kStatisticsTimeout));
   if (!text && !is_running()) return std::nullopt;
   if (!text) return fail(text.error());
   // Names and queries use the encoding of their database, so replace bytes that are not valid UTF-8.
-  json body = try_parse_json(parse_json(control::json_text(*text)).get<std::string>());
+  json body = try_parse_json(parse_json(json_text(*text)).get<std::string>());
   if (!body.is_object()) return fail(ErrorCode::kCorrupt, "the endpoint's statistics are malformed");
   return std::optional<json>(std::in_place, std::move(body));
 }
@@ -40,7 +40,7 @@ Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, cons
 class EndpointSampler {
  public:
   // Takes a sample, unless the endpoint is not running or has just been sampled.
-  void sample(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+  void sample(const state::Cluster& cluster, const state::Endpoint& endpoint) {
     const int64_t now = state::unix_millis() / 1000;
     const EndpointSample last = last_sample(endpoint.id());
     if (now - last.time < kSampleSpacingSeconds) return;
@@ -94,7 +94,7 @@ class EndpointSampler {
 } endpoint_sampler;
 
 json endpoint_metrics(Call& call) {
-  const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+  const state::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
   const std::string since = call.query["since"].text("1h");
   const Result<uint64_t> seconds = parse_duration(since.ends_with('m') ? since + "in" : since);
   if (!seconds || *seconds > TimeSeries::kRetentionSeconds)
@@ -119,7 +119,7 @@ void hide_passwords_in_queries(json& rows) {
 
 // Returns the agent's lists for `topic`. `empty` has the same fields, for an endpoint that is not running.
 json statistics_response(Call& call, const std::string& topic, json empty) {
-  const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+  const state::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
   authorize(call, Permission::kReadRows, {.timeline = &call.branch(endpoint.branch_id)});  // Statements quote values.
   const std::optional<json> found = or_throw(fetch_statistics(call.cluster, endpoint, topic));
   empty["state"] = found ? "ok" : "asleep";
@@ -148,13 +148,13 @@ json enabled_slow_queries_response(Call& call) {
 
 void sample_running_endpoints(const state::Cluster& cluster, control::BackgroundWork& jobs) {
   if (!people::has_users(cluster)) return;
-  std::map<TenantId, std::vector<control::Endpoint>> by_project;
-  for (const control::Endpoint& endpoint : control::running_endpoints(cluster)) {
+  std::map<TenantId, std::vector<state::Endpoint>> by_project;
+  for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
     if (!endpoint.is_point_in_time) by_project[endpoint.tenant].push_back(endpoint);
   }
   for (const auto& [tenant, endpoints] : by_project) {
     jobs.start(to_string(tenant), [endpoints](state::Cluster& own) {
-      for (const control::Endpoint& endpoint : endpoints) endpoint_sampler.sample(own, endpoint);
+      for (const state::Endpoint& endpoint : endpoints) endpoint_sampler.sample(own, endpoint);
     });
   }
   endpoint_sampler.remove_old_series();

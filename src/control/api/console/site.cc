@@ -6,7 +6,7 @@
 #include "common/io/durable_file.h"
 #include "control/api/api.h"
 #include "control/api/mcp_backend.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::api {
 namespace {
@@ -14,7 +14,7 @@ namespace {
 std::map<std::string_view, std::string_view> console_files;
 
 http::Response site_error(int status, std::string_view message) {
-  return {status, control::json_text({{"code", ""}, {"message", message}})};
+  return {status, json_text({{"code", ""}, {"message", message}})};
 }
 
 std::string content_type_of(const std::string& path) {

@@ -12,8 +12,8 @@
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
-#include "control/people/sql_tickets.h"
-#include "control/records/endpoint.h"
+#include "control/features/people/sql_tickets.h"
+#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {
@@ -29,8 +29,8 @@ control::Catalog known_catalog(Call& call) {
 }
 
 json connection_parts(Call& call) {
-  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
-  const control::Endpoint* primary = control::primary_among(endpoints, call.branch().id);
+  const std::vector<state::Endpoint> endpoints = call.endpoints_of(call.branch());
+  const state::Endpoint* primary = state::primary_among(endpoints, call.branch().id);
   if (primary == nullptr) return nullptr;
   json parts = connection_view(call, *primary, "", "", "")["connection_parameters"];
   for (const char* name : {"database", "role", "password"}) parts.erase(name);
@@ -83,7 +83,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
   login.timestamp = time.text();
   if (lsn || time) return true;
 
-  const control::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
+  const state::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
   if (requested.branch_id != branch.branch.id) endpoint_id.reject("names an endpoint of another branch");
   // A superuser on a standby can run programs that write to the primary. A point-in-time endpoint cannot reach it.
   const bool has_superusers = call.cluster.config.isolation.enabled;
@@ -96,7 +96,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
     login.id = requested.id();
     return !requested.is_primary();
   }
-  for (const control::Endpoint& each : call.endpoints_of(branch)) {
+  for (const state::Endpoint& each : call.endpoints_of(branch)) {
     if (has_superusers || each.mode != EndpointMode::kStandby || each.api_settings.is_disabled) continue;
     login.id = each.id();
     return true;
@@ -111,7 +111,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
 std::string stored_password(Call& call, const std::string& name) {
   const control::Catalog catalog = known_catalog(call);
   if (!catalog.roles.contains(name) || catalog.roles.at(name).sealed_password.empty())
-    reject_request(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
+    reject_request(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
                    "Send the password with the request.");
   return or_throw(
       control::decrypt_password(call.cluster, call.project().id, name, catalog.roles.at(name).sealed_password));
@@ -124,7 +124,7 @@ std::string encode_grant(Call& call, bool is_read_only) {
                    {"project", call.path["project"]},
                    {"branch", call.path["branch"]},
                    {"read_only", is_read_only}};
-  return auth::to_base64(as_bytes(control::json_text(grant)), auth::Base64::kUrl);
+  return auth::to_base64(as_bytes(json_text(grant)), auth::Base64::kUrl);
 }
 
 // Throws unless the caller whom the grant names would still get its ticket.
@@ -175,14 +175,14 @@ void create_editor_role(Call& call) {
   const std::string database = call.body["database_name"].text("postgres");
   submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     if (database != "postgres" && !catalog.databases.contains(database))
-      reject_request(control::kObjectNotFound, fmt::format("database '{}' not found", database));
+      reject_request(kObjectNotFound, fmt::format("database '{}' not found", database));
     std::vector<control::CatalogChange> changes;
     if (!catalog.roles.contains(kEditorRole)) {
       control::Role role{.created_at = state::unix_millis()};
       call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), kEditorRole, role));
       changes.push_back({.op = "put_editor_role", .name = kEditorRole, .role = role});
     } else if (catalog.roles.at(kEditorRole).sealed_password.empty()) {
-      reject_request(control::kObjectConflict, "a role named 'editor' already exists, and its password is not stored",
+      reject_request(kObjectConflict, "a role named 'editor' already exists, and its password is not stored",
                      "Rename the role, or reset its password.");
     }
     changes.push_back({.op = "grant_tables", .name = database, .owner = kEditorRole});
@@ -199,7 +199,7 @@ json editor_role_response(Call& call) {
 
 json redeem_sql_ticket(Call& call) {
   const std::optional<people::SqlLogin> login = issued_tickets.redeem(call.body["ticket"].text());
-  if (!login) reject_request(control::kObjectNotFound, "the ticket is unknown, was already used or has expired");
+  if (!login) reject_request(kObjectNotFound, "the ticket is unknown, was already used or has expired");
   check_grant(call, login->grant);
   return {{"id", login->id},
           {"lsn", login->lsn},

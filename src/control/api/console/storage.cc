@@ -2,7 +2,7 @@
 #include "control/api/call.h"
 #include "control/clients/storage_api.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/state/history_timelines.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -14,7 +14,7 @@ json branch_history(Call& call) {
   const std::string path = fmt::format("{}/write_history?from_ms={}&to_ms={}&buckets={}",
                                        clients::timeline_path({call.project().id, call.branch().id}), from, to,
                                        call.query["buckets"].integer(1, 240, 120));
-  if (call.branch().creation) reject_request(control::kObjectLocked, "the branch is being created", "Try again later.");
+  if (call.branch().creation) reject_request(kObjectLocked, "the branch is being created", "Try again later.");
   const json history =
       or_throw(clients::call_pageserver(call.cluster.config, "GET", path, nullptr, std::chrono::seconds(20)));
   json view{{"now", rfc3339(now)},

@@ -85,7 +85,7 @@ json create_key(Call& call) {
     call.path["project"] = project.text();
     key.project = to_string(call.project().id);
     if (!key.organization.empty() && people::organization_of(call.project().project) != key.organization)
-      reject_request(control::kObjectNotFound, "project not found");
+      reject_request(kObjectNotFound, "project not found");
   }
   if (const Input parent = call.body["branches_of"]) {
     call.body["project_id"].required();
@@ -94,13 +94,13 @@ json create_key(Call& call) {
   // These limits keep one user or organization from using up the keys of the whole cluster.
   const size_t limit = key.user.empty() ? 200 : 20;
   if (!is_authorized(call, Permission::kOperator) && managed_keys(call).size() >= limit)
-    reject_request(control::kNotAllowed, fmt::format("the limit of {} API keys is reached", limit),
+    reject_request(kNotAllowed, fmt::format("the limit of {} API keys is reached", limit),
                    "Revoke keys that you no longer need.");
   // The new key must not expire later than the caller's key. Otherwise the holder of an expiring key could replace it
   // with one that lasts.
   key.expires_at = call.body["expires_at"].time(call.key.expires_at);
   if (call.key.expires_at != 0 && key.expires_at > call.key.expires_at)
-    reject_request(control::kPermissionDenied,
+    reject_request(kPermissionDenied,
                    fmt::format("this API key expires at {}, so it cannot create a key that expires later",
                                rfc3339(call.key.expires_at)));
   const std::string text = or_throw(control::create_api_key(call.cluster, key));
@@ -111,7 +111,7 @@ json create_key(Call& call) {
 
 json revoke_key(Call& call) {
   const auto has_id = [&](const control::ApiKey& each) { return std::to_string(each.id) == call.path["key"]; };
-  if (std::ranges::none_of(managed_keys(call), has_id)) reject_request(control::kObjectNotFound, "API key not found");
+  if (std::ranges::none_of(managed_keys(call), has_id)) reject_request(kObjectNotFound, "API key not found");
   const control::ApiKey key = or_throw(control::revoke_api_key(call.cluster, call.path["key"]));
   control::log_key_event("revoked", key, actor_in_log(call), call.request.peer);
   return key_view(call, key, "revoked", true);

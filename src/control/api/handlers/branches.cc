@@ -12,7 +12,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {
@@ -88,8 +88,7 @@ void submit_branch_creation(Call& call) {
     return submit_schema_only_branch(call);
   input["archived"].reject_if_set();
   const json annotation = call.body["annotation_value"].string_map();
-  if (control::json_text(annotation).size() > 4096)
-    call.body["annotation_value"].reject("must not be larger than 4096 bytes");
+  if (json_text(annotation).size() > 4096) call.body["annotation_value"].reject("must not be larger than 4096 bytes");
   const state::TimelineConfig& parent = call.key.is_restricted() ? branch_or_key_parent(call, call.key.branches_of)
                                         : input["parent_id"]     ? call.branch(input["parent_id"].text())
                                                                  : control::default_branch(call.project());
@@ -104,7 +103,7 @@ void submit_branch_creation(Call& call) {
     read_branch_options(call.project(), timeline, input, now);
     claim_branch(call, timeline, now.at);
     check_restricted_lifetime(call, timeline.branch, now.at);
-    if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
+    if (!annotation.empty()) timeline.branch.annotation = json_text(annotation);
     for (const Input& endpoint : call.body["endpoints"].items(10)) plan_endpoint(call, operation, timeline, endpoint);
     plan_id_reservation(call, operation, parent_id);
   });
@@ -147,7 +146,7 @@ void delete_branch(Call& call) {
 void recover_branch(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     state::TimelineConfig& timeline = call.any_branch(call.path["branch"]);
-    if (timeline.branch.is_snapshot()) reject_request(control::kObjectNotFound, "branch not found");
+    if (timeline.branch.is_snapshot()) reject_request(kObjectNotFound, "branch not found");
     or_throw(control::plan_recovery(call.project(), operation, timeline));
     or_throw(control::recover_endpoints(call.cluster, {operation.tenant, timeline.id}, operation));
   });
@@ -182,8 +181,8 @@ void restore_branch(Call& call) {
 // may get such a password only if PostgreSQL confirms that it is still current. If the primary cannot start, the new
 // branch does not get the stored password.
 void wake_to_check_passwords(Call& call, const state::TimelineConfig& ancestor) {
-  const std::vector<control::Endpoint> endpoints = call.endpoints_of(ancestor);
-  const control::Endpoint* primary = control::primary_among(endpoints, ancestor.id);
+  const std::vector<state::Endpoint> endpoints = call.endpoints_of(ancestor);
+  const state::Endpoint* primary = state::primary_among(endpoints, ancestor.id);
   if (primary == nullptr) return;
   // Use a second Cluster, because a start reloads the configuration that the caller holds references into.
   state::Cluster other = or_throw(state::Cluster::open());
@@ -197,7 +196,7 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   if (lsn && lsn.text().empty()) lsn.reject("must not be empty");
   time.time();  // Rejects a value that is not RFC 3339.
   if (ancestor.creation || ancestor.branch.is_closed)
-    reject_request(control::kObjectLocked, "the source branch is being created or restored", "Try again later.");
+    reject_request(kObjectLocked, "the source branch is being created or restored", "Try again later.");
   // Check the API key's permission before sending any request to storage.
   authorize(call, Permission::kCopyBranch, {.timeline = &ancestor});
   // Load the roles and databases before choosing the branch point, so that every change that they record as applied
@@ -237,11 +236,11 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
 json new_branch_response(Call& call) {
   const state::TimelineConfig& timeline = call.branch(call.operation.branch_id);
   control::Catalog catalog = or_throw(control::load_catalog(call.cluster, timeline.id));
-  const std::vector<control::Endpoint> endpoints = planned_endpoints(call);
+  const std::vector<state::Endpoint> endpoints = planned_endpoints(call);
   json response = with_operation(call, "branch", branch_view(call, timeline));
   response.update(catalog_view(timeline, catalog));
   response["endpoints"] = endpoint_views(call, endpoints);
-  for (const control::Endpoint& endpoint : endpoints) {
+  for (const state::Endpoint& endpoint : endpoints) {
     if (!call.operation.is_open()) call.engine.start_in_background(endpoint.name, call.operation);
     for (const auto& [name, database] : catalog.databases) {
       if (const auto password = reveal_stored_password(call, database.owner, catalog.roles[database.owner]))

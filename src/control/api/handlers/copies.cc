@@ -9,7 +9,7 @@
 #include "control/core/copies/copy_records.h"
 #include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/wake.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -138,7 +138,7 @@ Permission permission_to_copy(const MaskingRules& rules) {
 
 void submit_copy(Call& call, const CopyRequest& request) {
   json annotation = request.annotation.string_map();
-  if (control::json_text(annotation).size() > 4096) request.annotation.reject("must not be larger than 4096 bytes");
+  if (json_text(annotation).size() > 4096) request.annotation.reject("must not be larger than 4096 bytes");
   if (request.is_anonymized) annotation["anonymized"] = "true";  // Neon's clients look for this.
   Call source_call = call;  // The caller needs the same rights in the source's project.
   source_call.path = {{"project", request.source_project.text(call.path["project"])}};
@@ -171,7 +171,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
         control::rename_branch(tenant, timeline, request.options["name"].text(timeline.branch_name))));
     or_throw(control::make_public(control::set_lifetime(tenant, timeline, request.options["protected"].flag(),
                                                         request.options["expires_at"].time(), now)));
-    if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
+    if (!annotation.empty()) timeline.branch.annotation = json_text(annotation);
     stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
     // An expression can contain a secret, such as a salt, so the rules do not go to another project.
     if (is_same_project) {
@@ -242,8 +242,7 @@ void create_copy(Call& call) {
 
 control::CopyRecord find_copy(Call& call, const std::string& branch_id) {
   control::CopyRecord record = or_throw(control::load_copy(call.cluster, call.project().id, branch_id));
-  if (record.branch_id.empty())
-    reject_request(control::kObjectNotFound, "this branch is not a schema-only or anonymized copy");
+  if (record.branch_id.empty()) reject_request(kObjectNotFound, "this branch is not a schema-only or anonymized copy");
   return record;
 }
 
@@ -316,7 +315,7 @@ void cancel_copy(Call& call) {
 
 control::CopyRecord find_anonymized_branch(Call& call) {
   control::CopyRecord record = find_copy(call, call.path["branch"]);
-  if (!record.is_anonymized) reject_request(control::kObjectNotFound, "this branch is not an anonymized branch");
+  if (!record.is_anonymized) reject_request(kObjectNotFound, "this branch is not an anonymized branch");
   return record;
 }
 

@@ -22,14 +22,14 @@ json load_data_apis(Call& call) {
 
 void stage_data_apis(Call& call, const json& apis) {
   call.cluster.stage({control::kDataApiKind, call.branch().branch.id, to_string(call.project().id),
-                      apis.empty() ? "" : control::json_text(apis)});
+                      apis.empty() ? "" : json_text(apis)});
 }
 
 json load_data_api(Call& call) {
   json apis = load_data_apis(call);
   // Do not reword "does not exist". Neon's command line tool matches it.
   if (!apis.contains(call.path["database"]))
-    reject_request(control::kObjectNotFound, "the Data API of this database does not exist");
+    reject_request(kObjectNotFound, "the Data API of this database does not exist");
   return apis[call.path["database"]];
 }
 
@@ -72,8 +72,7 @@ std::vector<control::CatalogChange> put_token_roles(Call& call, const control::C
         catalog.roles.contains(name) ? catalog.roles.at(name) : control::Role{.created_at = state::unix_millis()};
     if (!role.sealed_password.empty()) continue;
     if (!role.can_login)
-      reject_request(control::kNotAllowed,
-                     fmt::format("role '{}' cannot log in, but the proxy must log in as it", name),
+      reject_request(kNotAllowed, fmt::format("role '{}' cannot log in, but the proxy must log in as it", name),
                      "Run ALTER ROLE with LOGIN first. Clients still cannot use a password for this role.");
     const std::string old_verifier = role.verifier;
     or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
@@ -87,10 +86,10 @@ void submit_data_api(Call& call, bool is_creation) {
   const std::string database = call.path["database"];
   call.body["auth_provider"].one_of({"external"});
   if (!call.project().project.stores_passwords)
-    reject_request(control::kNotAllowed, "the Data API needs a project that stores passwords");
+    reject_request(kNotAllowed, "the Data API needs a project that stores passwords");
   submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     if (!catalog.databases.contains(database))
-      reject_request(control::kObjectNotFound, fmt::format("database '{}' not found", database));
+      reject_request(kObjectNotFound, fmt::format("database '{}' not found", database));
     const std::string branch_id = call.branch().branch.id;
     json apis = load_data_apis(call);
     if (!is_creation) load_data_api(call);

@@ -10,9 +10,9 @@
 #include "control/api/handlers/job_requests.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/named_lock.h"
-#include "control/merges/base_lookup.h"
-#include "control/merges/merge_store.h"
-#include "control/state/history_timelines.h"
+#include "control/features/merges/base_lookup.h"
+#include "control/features/merges/merge_store.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -25,8 +25,7 @@ jobs::State fork_or_reject(Call& call, const jobs::NamedState& a, const jobs::Na
   const auto name_of = [&](const jobs::NamedState& each) {
     return jobs::describe_state(call.cluster, each)["branch_name"].get<std::string>();
   };
-  reject_request(control::kNotAllowed,
-                 fmt::format("branches '{}' and '{}' have no common history", name_of(a), name_of(b)),
+  reject_request(kNotAllowed, fmt::format("branches '{}' and '{}' have no common history", name_of(a), name_of(b)),
                  "A schema-only branch, an anonymized branch and an upgraded branch each begin a new history. Use "
                  "compare_schema to compare their schemas.");
 }
@@ -38,8 +37,7 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
   const state::TimelineConfig* other =
       named ? &branch_or_key_parent(call, named.text()) : control::parent_of(call.project(), branch);
   if (other == nullptr) {
-    reject_request(control::kInvalidRequest,
-                   fmt::format("branch '{}' has no parent to compare it with", branch.branch_name),
+    reject_request(kInvalidRequest, fmt::format("branch '{}' has no parent to compare it with", branch.branch_name),
                    "Name two states, such as an earlier time of this branch and the branch itself.");
   }
   if (other != nullptr && other->id == branch.id) named.reject("must name another branch");
@@ -167,12 +165,12 @@ json list_diff_rows(Call& call) {
   const std::vector<diff::DiffTable>& tables = *all_tables;
   const int64_t table_id = call.query["table"].required().integer(1, INT32_MAX, 0);
   if (static_cast<size_t>(table_id) > tables.size())
-    reject_request(control::kObjectNotFound, "the diff has no table with this id");
+    reject_request(kObjectNotFound, "the diff has no table with this id");
   const auto limit = static_cast<size_t>(call.query["limit"].integer(1, 1000, 100));
   const int64_t value_bytes = call.query["value_bytes"].integer(0, kDiffValueBytesMax, 10'000);
   // A row can be very large, and is read as a whole. So each project reads one page at a time.
   const control::NamedLock named_lock("diff rows " + to_string(record.tenant), std::chrono::seconds(30));
-  if (!named_lock) reject_request(control::kTooManyRequests, "too many pages of diffs are being read", "Try again.");
+  if (!named_lock) reject_request(kTooManyRequests, "too many pages of diffs are being read", "Try again.");
 
   json response{{"rows", json::array()}, {"pagination", json::object()}};
   size_t bytes = 0;
@@ -186,7 +184,7 @@ json list_diff_rows(Call& call) {
     }
     response["rows"].push_back(diff_row_view(tables[static_cast<size_t>(table_id) - 1], row,
                                              static_cast<size_t>(value_bytes != 0 ? value_bytes : kDiffValueBytesMax)));
-    bytes += control::json_text(response["rows"].back()).size();
+    bytes += json_text(response["rows"].back()).size();
     last_id = row.id;
     return true;
   }));

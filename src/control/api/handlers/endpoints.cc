@@ -12,16 +12,16 @@
 #include "control/core/endpoints/shared_memory_estimate.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/names.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
 
 namespace helium::api {
 namespace {
 
-control::Endpoint lock_endpoint(Call& call, control::Operation& operation, const char* action) {
-  control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+state::Endpoint lock_endpoint(Call& call, control::Operation& operation, const char* action) {
+  state::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
   operation.action = action;
   operation.holds = {operation.endpoint_id = endpoint.id()};
   operation.shares = {operation.branch_id = endpoint.branch_id};
@@ -29,7 +29,7 @@ control::Endpoint lock_endpoint(Call& call, control::Operation& operation, const
 }
 
 // Starts PostgreSQL with the endpoint's settings as a trial, and throws if it rejects them.
-void try_settings(Call& call, control::Endpoint endpoint) {
+void try_settings(Call& call, state::Endpoint endpoint) {
   // Each trial allocates PostgreSQL's shared memory, so a project runs only one at a time.
   const state::WorkLock lock =
       or_throw(state::WorkLock::acquire(call.cluster, "the settings of tenant " + to_string(endpoint.tenant)));
@@ -37,14 +37,14 @@ void try_settings(Call& call, control::Endpoint endpoint) {
   // make_public() leaves the error as kInvalid if PostgreSQL's message contains a path, which API callers must not see.
   // Give them a generic message that at least names pg_settings as the cause.
   if (!checked && checked.error().code == ErrorCode::kInvalid)
-    throw Error{control::kInvalidRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
+    throw Error{kInvalidRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
   or_throw(checked);
   call.accepted_settings.push_back(std::move(endpoint));
 }
 
-void read_endpoint_fields(Call& call, const Input& input, control::Endpoint& endpoint) {
+void read_endpoint_fields(Call& call, const Input& input, state::Endpoint& endpoint) {
   const auto before = endpoint.settings;
-  const control::ApiSettings size_before = endpoint.api_settings;
+  const state::ApiSettings size_before = endpoint.api_settings;
   read_endpoint_options(input, input["settings"]["pg_settings"], endpoint);
   input["settings"]["preload_libraries"]["enabled_libraries"].reject_if_set();
   if (input["name"])
@@ -55,7 +55,7 @@ void read_endpoint_fields(Call& call, const Input& input, control::Endpoint& end
   if (call.key.is_restricted() && call.cluster.config.compute_limits.enabled &&
       (endpoint.api_settings.min_units > size_before.min_units ||
        endpoint.api_settings.max_units > size_before.max_units))
-    reject_request(control::kPermissionDenied, "this API key cannot choose a size above the project's default");
+    reject_request(kPermissionDenied, "this API key cannot choose a size above the project's default");
   if (endpoint.settings != before || endpoint.api_settings.max_units < size_before.max_units)
     or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
   if (endpoint.settings != before) check_settings(call, endpoint);
@@ -75,7 +75,7 @@ void create_endpoint(Call& call) {
 void update_endpoint(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     const Input input = call.body["endpoint"].required();
-    control::Endpoint endpoint = lock_endpoint(call, operation, "apply_config");
+    state::Endpoint endpoint = lock_endpoint(call, operation, "apply_config");
     if (input["branch_id"].text(endpoint.branch_id) != endpoint.branch_id)
       input["branch_id"].reject("cannot be changed", "Create a new endpoint on the other branch.");
     read_endpoint_fields(call, input, endpoint);
@@ -87,7 +87,7 @@ void update_endpoint(Call& call) {
 
 void delete_endpoint(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
-    control::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
+    state::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
     endpoint.api_settings.is_disabled = true;  // Prevent clients from waking it between its stop and its removal.
     operation.steps = {control::put_endpoint_step(endpoint),
                        {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
@@ -96,7 +96,7 @@ void delete_endpoint(Call& call) {
 
 void suspend_or_start_endpoint(Call& call, bool suspends, bool starts) {
   call.submit([&](control::Operation& operation, state::Instant) {
-    const control::Endpoint endpoint = lock_endpoint(call, operation, starts ? "start_compute" : "suspend_compute");
+    const state::Endpoint endpoint = lock_endpoint(call, operation, starts ? "start_compute" : "suspend_compute");
     if (suspends) operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
     if (starts) or_throw(control::check_may_start(call.cluster, endpoint));
     if (starts) operation.steps.push_back({.kind = control::StepKind::kStart, .endpoint = endpoint.name});
@@ -105,13 +105,13 @@ void suspend_or_start_endpoint(Call& call, bool suspends, bool starts) {
 
 json changed_endpoint_response(Call& call) {
   call.branch(call.operation.branch_id);
-  std::vector<control::Endpoint> endpoints = planned_endpoints(call);
+  std::vector<state::Endpoint> endpoints = planned_endpoints(call);
   if (endpoints.empty()) endpoints = {call.endpoint(call.operation.endpoint_id)};
   return with_operation(call, "endpoint", endpoint_views(call, endpoints)[0]);
 }
 
 json get_endpoint(Call& call) {
-  const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+  const state::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
   json view = endpoint_views(call, {endpoint})[0];
   if (view["current_state"] != "active") return {{"endpoint", view}};
   if (const auto response = http::expect_ok(
@@ -125,8 +125,8 @@ json get_endpoint(Call& call) {
 
 json list_endpoints(Call& call) {
   const TimelineId only = call.path.contains("branch") ? call.branch().id : TimelineId();
-  std::vector<control::Endpoint> endpoints = control::endpoints_on(call.cluster, {call.project().id, only});
-  std::erase_if(endpoints, [&](const control::Endpoint& each) {
+  std::vector<state::Endpoint> endpoints = control::endpoints_on(call.cluster, {call.project().id, only});
+  std::erase_if(endpoints, [&](const state::Endpoint& each) {
     return !is_authorized(call, Permission::kUseBranch, {.branch_id = each.branch_id});
   });
   return {{"endpoints", endpoint_views(call, endpoints)}};
@@ -153,28 +153,27 @@ void check_shared_memory(const std::map<std::string, std::string>& before,
   const double limit =
       static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
   if (control::estimate_shared_memory(after) > std::max(limit, control::estimate_shared_memory(before))) {
-    reject_request(control::kInvalidRequest,
-                   "pg_settings need more shared memory than one endpoint may have on this server",
+    reject_request(kInvalidRequest, "pg_settings need more shared memory than one endpoint may have on this server",
                    "Lower shared_buffers, max_connections or max_locks_per_transaction.");
   }
 }
 
-void check_settings(Call& call, control::Endpoint endpoint) {
+void check_settings(Call& call, state::Endpoint endpoint) {
   // Reject settings that need too much shared memory first, because check_endpoint_settings() runs PostgreSQL, which
   // would allocate it.
   const state::ClusterConfig& config = call.cluster.config;
-  const control::Endpoint stored = control::find_endpoint(call.cluster, endpoint.name).value_or(control::Endpoint());
+  const state::Endpoint stored = control::find_endpoint(call.cluster, endpoint.name).value_or(state::Endpoint());
   endpoint.settings = control::effective_pg_settings(config, endpoint.tenant, endpoint.settings);
   check_shared_memory(control::effective_pg_settings(config, endpoint.tenant, stored.settings), endpoint.settings);
-  const auto has_same_settings = [&](const control::Endpoint& each) {
+  const auto has_same_settings = [&](const state::Endpoint& each) {
     return each.settings == endpoint.settings && each.mode == endpoint.mode && each.pg_version == endpoint.pg_version;
   };
   if (std::ranges::none_of(call.accepted_settings, has_same_settings))
     throw SlowCheckNeeded{[&call, endpoint] { try_settings(call, endpoint); }};
 }
 
-void read_endpoint_options(const Input& input, const Input& pg_settings, control::Endpoint& endpoint) {
-  control::ApiSettings& service = endpoint.api_settings;
+void read_endpoint_options(const Input& input, const Input& pg_settings, state::Endpoint& endpoint) {
+  state::ApiSettings& service = endpoint.api_settings;
   const Input min_units = input["autoscaling_limit_min_cu"], max_units = input["autoscaling_limit_max_cu"];
   service.min_units = min_units.number(0.25, 1024, std::min(service.min_units, max_units.number(0.25, 1024, 1024)));
   service.max_units = max_units.number(service.min_units, 1024, std::max(service.min_units, service.max_units));
@@ -194,16 +193,16 @@ void read_endpoint_options(const Input& input, const Input& pg_settings, control
 void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
                    const Input& input) {
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
-  const std::vector<control::Endpoint> others = control::endpoints_on(call.cluster, {operation.tenant, timeline.id});
-  if (is_primary && (control::primary_among(others, timeline.id) ||
-                     !operation.holds.insert("primary of " + timeline.branch.id).second))
-    reject_request(control::kObjectConflict, "a read_write endpoint already exists on this branch");
+  const std::vector<state::Endpoint> others = control::endpoints_on(call.cluster, {operation.tenant, timeline.id});
+  if (is_primary &&
+      (state::primary_among(others, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
+    reject_request(kObjectConflict, "a read_write endpoint already exists on this branch");
   check_restricted_endpoints(call, operation, timeline);
 
-  control::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
-                             .tenant = operation.tenant,
-                             .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
-                             .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
+  state::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
+                           .tenant = operation.tenant,
+                           .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
+                           .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
   endpoint.api_settings.min_units = control::default_min_units(call.cluster.config);
   endpoint.set_branch(timeline);
   const json stored = stored_settings(call.project().project);

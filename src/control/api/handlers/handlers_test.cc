@@ -5,12 +5,12 @@
 #include "control/api/call.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/testing/rejection.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {
 
-control::Endpoint with_options(control::Endpoint endpoint, std::string_view options) {
+state::Endpoint with_options(state::Endpoint endpoint, std::string_view options) {
   const ParsedBody body(options);
   read_endpoint_options(body.input(), body["pg_settings"], endpoint);
   return endpoint;
@@ -29,7 +29,7 @@ TEST(EndpointOptions, SettingsThatNameFilesLibrariesOrCommandsAreNotAccepted) {
 }
 
 TEST(EndpointOptions, NewSettingsReplaceThoseOfTheApiButNotThoseOfTheOperator) {
-  const control::Endpoint before{.settings = {{"archive_command", "x"}, {"work_mem", "1MB"}}};
+  const state::Endpoint before{.settings = {{"archive_command", "x"}, {"work_mem", "1MB"}}};
   EXPECT_EQ(with_options(before, "{}"), before);
   EXPECT_EQ(with_options(before, R"({"pg_settings": {"jit": "off"}})").settings,
             (std::map<std::string, std::string>{{"archive_command", "x"}, {"jit", "off"}}));

@@ -53,8 +53,8 @@ Timeout read_wait(const Call& call) {
 jobs::JobRecord find_visible_job(Call& call, const std::string& kind, const std::string& id, Timeout wait) {
   Result<jobs::JobRecord> record = jobs::find_job(call.project().id, id, wait);
   if (record ? record->kind != kind || !is_authorized(call, Permission::kSeeResult, {.creator_key_id = record->key_id})
-             : record.error().code == control::kObjectNotFound)
-    reject_request(control::kObjectNotFound, kind + " not found",
+             : record.error().code == kObjectNotFound)
+    reject_request(kObjectNotFound, kind + " not found",
                    call.cluster.config.control_addresses().size() > 1
                        ? "A result is deleted after a day, and is lost when the control plane fails over. Request it "
                          "again."

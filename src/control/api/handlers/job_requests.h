@@ -3,7 +3,7 @@
 #pragma once
 
 #include "control/api/call.h"
-#include "control/jobs/diffs.h"
+#include "control/features/jobs/diffs.h"
 
 namespace helium::api {
 

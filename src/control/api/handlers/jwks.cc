@@ -52,8 +52,7 @@ json jwks_view(Call& call, const state::Document& document) {
 json load_jwks(Call& call, const std::string& id) {
   const Result<state::Document> found = call.cluster.state().find(kJwksKind, id);
   if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
-  if (!found || found->owner != to_string(call.project().id))
-    reject_request(control::kObjectNotFound, "JWKS not found");
+  if (!found || found->owner != to_string(call.project().id)) reject_request(kObjectNotFound, "JWKS not found");
   return jwks_view(call, *found);
 }
 
@@ -118,7 +117,7 @@ json delete_jwks(Call& call) {
 void stage_jwks(Call& call, const control::Operation& operation, const std::string& branch_id,
                 const std::vector<std::string>& role_names) {
   if (list_jwks(call)["jwks"].size() >= kJwksMax)
-    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax),
+    reject_request(kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax),
                    "Delete one first.");
   const Input provider = call.body["provider_name"];
   json view{{"id", jwks_id(operation)},
@@ -135,7 +134,7 @@ void stage_jwks(Call& call, const control::Operation& operation, const std::stri
   const bool needs_admin = std::ranges::any_of(call.project().timelines, [&](const state::TimelineConfig& each) {
     return each.branch.is_protected && (branch_id.empty() || each.branch.id == branch_id);
   });
-  state::Document document{kJwksKind, jwks_id(operation), to_string(operation.tenant), control::json_text(view)};
+  state::Document document{kJwksKind, jwks_id(operation), to_string(operation.tenant), json_text(view)};
   if (const std::string source = grant_source(call, needs_admin ? people::Role::kAdmin : people::Role::kMember);
       !source.empty())
     document.labels.push_back(source);
@@ -154,12 +153,12 @@ void check_token_role(Call& call, const std::string& branch_id, const std::strin
     const control::Catalog catalog = or_throw(control::load_catalog(call.cluster, timeline.id));
     for (const auto& [name, database] : catalog.databases) {
       if (database.owner == role)
-        reject_request(control::kNotAllowed,
+        reject_request(kNotAllowed,
                        fmt::format("role '{}' owns the database '{}', so tokens cannot use it", role, name),
                        "Choose a role that owns nothing.");
     }
     if (is_privileged_role(catalog, role))
-      reject_request(control::kNotAllowed,
+      reject_request(kNotAllowed,
                      fmt::format("role '{}' is a member of helium_owner or has similar privileges on branch '{}', so "
                                  "tokens cannot use it",
                                  role, timeline.branch_name),

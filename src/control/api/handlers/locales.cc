@@ -4,7 +4,7 @@
 
 #include "common/io/privileges.h"
 #include "common/process/process.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/postgres_builds.h"
 
 namespace helium::api {
 namespace {

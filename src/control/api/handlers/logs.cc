@@ -9,7 +9,7 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/postgres_log.h"
 #include "control/core/operations/named_lock.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::api {
@@ -39,19 +39,19 @@ LogWindow read_log_window(const Input& input, const char* default_length) {
 
 // Calls `visit` for each record in the requested window. The `key` that it passes sorts by time and is stable across
 // requests.
-void visit_logs(Call& call, const Input& input, const char* default_length,
-                const std::function<void(const std::string& key, const control::Endpoint&,
-                                         const control::PostgresRecord&)>& visit) {
+void visit_logs(
+    Call& call, const Input& input, const char* default_length,
+    const std::function<void(const std::string& key, const state::Endpoint&, const control::PostgresRecord&)>& visit) {
   const LogWindow window = read_log_window(input, default_length);
-  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
+  const std::vector<state::Endpoint> endpoints = call.endpoints_of(call.branch());
   if (input["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
   // Each search may use 60 MB and a full CPU, so only a few run at a time, and only one for each project.
   static std::counting_semaphore<> free_slots(4);
   const control::NamedLock named_lock("logs " + to_string(call.project().id), std::chrono::seconds(1));
   if (!named_lock || !free_slots.try_acquire_for(std::chrono::seconds(1)))
-    reject_request(control::kObjectLocked, "another log search is running", "Try again later.");
+    reject_request(kObjectLocked, "another log search is running", "Try again later.");
   const std::shared_ptr<void> slot(nullptr, [](void*) { free_slots.release(); });
-  for (const control::Endpoint& endpoint : endpoints) {
+  for (const state::Endpoint& endpoint : endpoints) {
     const std::string id = endpoint.id();
     std::string text;
     for (int age = kLogFiles - 1; age >= 0; --age) {
@@ -60,8 +60,7 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
           control::fetch_endpoint_file(call.cluster, endpoint, file, 2 * kLogFileBytes, window.from / 1000 - 2);
       if (read) text += read->data;
       if (!read && read.error().code == ErrorCode::kUnavailable)
-        reject_request(control::kTemporarilyUnavailable, "the node with an endpoint's log does not respond",
-                       "Try again later.");
+        reject_request(kTemporarilyUnavailable, "the node with an endpoint's log does not respond", "Try again later.");
     }
     std::map<state::UnixMillis, int> seen;
     control::visit_postgres_log(text, [&](const control::PostgresRecord& record) {
@@ -71,14 +70,14 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
   }
 }
 
-json log_view(const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+json log_view(const state::Endpoint& endpoint, const control::PostgresRecord& record) {
   return {{"timestamp", rfc3339(record.time)}, {"source", kLogSource},
           {"service_name", "postgres"},        {"entity_id", endpoint.id()},
           {"severity_text", record.severity},  {"severity_number", record.severity_number},
           {"message", record.message},         {"attributes", {{"pid", record.pid}}}};
 }
 
-using LogPage = std::map<std::string, std::pair<control::Endpoint, control::PostgresRecord>,
+using LogPage = std::map<std::string, std::pair<state::Endpoint, control::PostgresRecord>,
                          std::function<bool(const std::string&, const std::string&)>>;
 
 // Builds the response for one page of log records, with as many of them as fit into kLogPageBytes.
@@ -115,7 +114,7 @@ json query_logs(Call& call) {
   bool is_truncated = false;
   visit_logs(
       call, input, "1h",
-      [&](const std::string& key, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+      [&](const std::string& key, const state::Endpoint& endpoint, const control::PostgresRecord& record) {
         if (!is_postgres || record.severity_number < min_severity || (!severity.empty() && record.severity != severity))
           return;
         if (!record.message.contains(substring) || (!cursor.empty() && !comes_before(cursor, key))) return;
@@ -135,15 +134,14 @@ json list_log_fields(Call& call) {
 json list_log_values(Call& call) {
   const std::string field = call.path["field"];
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
-    reject_request(control::kInvalidRequest, "unknown log field",
-                   fmt::format("Use one of {}.", control::json_text(known)));
+    reject_request(kInvalidRequest, "unknown log field", fmt::format("Use one of {}.", json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
   // Every field whose values can be listed depends only on a record's endpoint and severity, so it is enough to examine
   // one record for each such pair.
   std::set<std::pair<std::string, std::string_view>> kinds;
   std::set<std::string> values;
   visit_logs(call, call.query, "6h",
-             [&](const std::string&, const control::Endpoint& endpoint, const control::PostgresRecord& record) {
+             [&](const std::string&, const state::Endpoint& endpoint, const control::PostgresRecord& record) {
                if (kinds.emplace(endpoint.name, record.severity).second)
                  values.insert(log_view(endpoint, record)[field].get<std::string>());
              });

@@ -7,11 +7,11 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/units/size_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/state/names.h"
+#include "control/store/documents.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/names.h"
 
 namespace helium::api {
 namespace {
@@ -40,7 +40,7 @@ void read_project_pg_settings(const Call& call, const Input& input, json& stored
 
 void check_egress(const Call& call, const Input& input) {
   if (!is_authorized(call, Permission::kServerCommand))
-    reject_request(control::kPermissionDenied, "settings.egress cannot be changed through the API",
+    reject_request(kPermissionDenied, "settings.egress cannot be changed through the API",
                    "The operator can change it with 'helium project set --egress' on the server.");
   if (const auto parsed = sandbox::parse_egress(input.text()); !parsed)
     input.reject("is not valid: " + parsed.error().message, parsed.error().hint);
@@ -49,29 +49,29 @@ void check_egress(const Call& call, const Input& input) {
 // Tries the settings of a new endpoint, and limits the shared memory of the existing ones.
 void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
                                const std::map<std::string, std::string>& before) {
-  for (control::Endpoint& endpoint : control::endpoints_on(call.cluster, {tenant.id, {}})) {
+  for (state::Endpoint& endpoint : control::endpoints_on(call.cluster, {tenant.id, {}})) {
     const auto after = control::effective_pg_settings(call.cluster.config, tenant.id, endpoint.settings);
     if (!endpoint.is_point_in_time) or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
     endpoint.settings.insert(before.begin(), before.end());
     check_shared_memory(endpoint.settings, after);
   }
   check_shared_memory(before, control::effective_pg_settings(call.cluster.config, tenant.id, {}));
-  control::Endpoint sample{.name = "sample", .tenant = tenant.id};
+  state::Endpoint sample{.name = "sample", .tenant = tenant.id};
   sample.set_branch(control::default_branch(tenant));
   check_settings(call, sample);
 }
 
 // Primaries start first, because a standby needs the new wal_level of its primary.
 void restart_running_endpoints(Call& call, const TenantId& tenant, control::Operation& operation) {
-  std::vector<control::Endpoint> running = control::endpoints_on(call.cluster, {tenant, {}});
+  std::vector<state::Endpoint> running = control::endpoints_on(call.cluster, {tenant, {}});
   std::erase_if(running, [&](const auto& each) { return !control::is_running_or_launching(call.cluster, each); });
-  std::ranges::stable_partition(running, &control::Endpoint::is_primary);
-  for (const control::Endpoint& endpoint : running) {
+  std::ranges::stable_partition(running, &state::Endpoint::is_primary);
+  for (const state::Endpoint& endpoint : running) {
     operation.holds.insert(endpoint.id());
     operation.shares.insert(endpoint.branch_id);
     operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
   }
-  for (const control::Endpoint& endpoint : running) {
+  for (const state::Endpoint& endpoint : running) {
     if (!endpoint.is_point_in_time && control::check_may_start(call.cluster, endpoint))
       operation.steps.push_back({.kind = control::StepKind::kStart, .endpoint = endpoint.name});
   }
@@ -94,7 +94,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
     if (is_authorized(call, Permission::kServerCommand))
       settings["superuser"] = superuser.flag();
     else if (superuser.flag() != before.superuser)  // A client may send back what it has read.
-      reject_request(control::kPermissionDenied, "settings.superuser cannot be changed through the API",
+      reject_request(kPermissionDenied, "settings.superuser cannot be changed through the API",
                      "The operator can change it with 'helium project set' on the server.");
   }
   if (const Input egress = input["egress"]) {
@@ -106,7 +106,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
     }
   }
   if (input["pg_settings"]) read_project_pg_settings(call, input["pg_settings"], settings["pg_settings"]);
-  tenant.project.settings = control::json_text(stored);
+  tenant.project.settings = json_text(stored);
 
   const control::InheritedSettings after = control::inherited_settings(call.cluster.config, tenant.id);
   if (after.pg_settings != before.pg_settings) check_project_pg_settings(call, tenant, before.pg_settings);

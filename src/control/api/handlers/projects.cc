@@ -13,9 +13,9 @@
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/core/units/size_rules.h"
-#include "control/records/endpoint.h"
-#include "control/state/names.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
+#include "common/state/postgres_builds.h"
 
 namespace helium::api {
 namespace {
@@ -57,11 +57,11 @@ void change_project(Call& call, state::TenantConfig& tenant, control::Operation&
   json stored = stored_settings(project);
   read_project_settings(input["settings"], stored["settings"]);
   json& defaults = stored["default_endpoint_settings"];
-  control::Endpoint sample{.name = "sample", .tenant = tenant.id, .api_settings = {.suspend_timeout_seconds = 0}};
+  state::Endpoint sample{.name = "sample", .tenant = tenant.id, .api_settings = {.suspend_timeout_seconds = 0}};
   sample.api_settings.min_units = control::default_min_units(call.cluster.config);
   const Input old_defaults(&defaults, ""), new_defaults = input["default_endpoint_settings"];
   read_endpoint_options(old_defaults, old_defaults["pg_settings"], sample);
-  const control::ApiSettings size_before = sample.api_settings;
+  const state::ApiSettings size_before = sample.api_settings;
   read_endpoint_options(new_defaults, new_defaults["pg_settings"], sample);
   or_throw(control::check_size_is_allowed(call.cluster.config, size_before, sample.api_settings));
   if (new_defaults) or_throw(control::check_settings_fit_size(call.cluster.config, sample));
@@ -76,9 +76,9 @@ void change_project(Call& call, state::TenantConfig& tenant, control::Operation&
     stored["history_retention_seconds"] = seconds;
     operation.holds.insert("history");
     operation.steps.push_back(
-        {.kind = control::StepKind::kConfigure, .input = control::json_text({{"pitr_interval_seconds", seconds}})});
+        {.kind = control::StepKind::kConfigure, .input = json_text({{"pitr_interval_seconds", seconds}})});
   }
-  project.settings = control::json_text(stored);
+  project.settings = json_text(stored);
   change_postgres_settings(call, tenant, operation, input["settings"]);
   project.updated_at = operation.created_at;
 }
@@ -252,7 +252,7 @@ json get_operation(Call& call) {
   const control::Operation operation =
       !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
   if (operation.tenant != tenant || !is_authorized(call, Permission::kUseBranch, {.branch_id = operation.branch_id}))
-    reject_request(control::kObjectNotFound, "operation not found");
+    reject_request(kObjectNotFound, "operation not found");
   return {{"operation", visible_operation_view(call, operation)}};
 }
 

@@ -28,7 +28,7 @@ Status check_password_not_protected(Call& call, const std::string& name, const c
              (other.first == name && matches_verifier(password, other.second.verifier));
     };
     if (std::ranges::none_of(catalog.roles, has_password)) continue;
-    return fail(control::kPermissionDenied,
+    return fail(kPermissionDenied,
                 fmt::format("role '{}' has the same password on the protected branch '{}'", name, timeline.branch_name),
                 advice_for_non_admin(!call.key.project.empty()) + ", or reset the password on this branch.");
   }

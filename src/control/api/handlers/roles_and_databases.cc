@@ -11,9 +11,9 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/token_records.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/names.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/names.h"
 
 namespace helium::api {
 namespace {
@@ -21,9 +21,9 @@ namespace {
 // Returns the catalog from PostgreSQL if it is running and responds, or else as it was when the endpoint suspended.
 control::Catalog current_catalog(Call& call) {
   const TimelineId id = call.branch().id;
-  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
-  const control::Endpoint* primary = call.branch().awaits_catalog ? nullptr : control::primary_among(endpoints, id);
-  if (!primary || control::compute_state(call.cluster, *primary) != control::ComputeState::kRunning)
+  const std::vector<state::Endpoint> endpoints = call.endpoints_of(call.branch());
+  const state::Endpoint* primary = call.branch().awaits_catalog ? nullptr : state::primary_among(endpoints, id);
+  if (!primary || control::compute_state(call.cluster, *primary) != state::ComputeState::kRunning)
     return or_throw(control::observe_catalog(call.cluster, {call.project().id, id}));
   (void)control::sync_catalog(call.cluster, *primary);
   return or_throw(control::load_catalog(call.cluster, id));
@@ -32,7 +32,7 @@ control::Catalog current_catalog(Call& call) {
 template <typename T>
 T get_entry(const std::map<std::string, T>& entries, const std::string& name) {
   if (!entries.contains(name))
-    reject_request(control::kObjectNotFound,
+    reject_request(kObjectNotFound,
                    fmt::format("{} '{}' not found", std::is_same_v<T, control::Role> ? "role" : "database", name));
   return entries.at(name);
 }
@@ -40,7 +40,7 @@ T get_entry(const std::map<std::string, T>& entries, const std::string& name) {
 template <typename T>
 void check_unused(const std::map<std::string, T>& entries, const std::string& name) {
   if (entries.contains(name)) {
-    reject_request(control::kObjectConflict,
+    reject_request(kObjectConflict,
                    fmt::format("{} '{}' already exists", std::is_same_v<T, control::Role> ? "role" : "database", name),
                    "Choose another name.");
   }
@@ -48,8 +48,7 @@ void check_unused(const std::map<std::string, T>& entries, const std::string& na
 
 void check_entry_limit(const auto& entries, const char* what) {
   if (entries.size() >= wire::kCatalogEntries)
-    reject_request(control::kNotAllowed,
-                   fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what),
+    reject_request(kNotAllowed, fmt::format("the API manages at most {} {} per branch", wire::kCatalogEntries, what),
                    "Delete one first.");
 }
 
@@ -80,8 +79,7 @@ void create_role(Call& call) {
 void reset_password(Call& call) {
   submit_catalog_changes(call, [&](const control::Catalog& catalog) {
     const control::Role role = get_entry(catalog.roles, call.path["role"]);
-    if (!role.can_login)
-      reject_request(control::kNotAllowed, "this role cannot log in, so it has no password to reset");
+    if (!role.can_login) reject_request(kNotAllowed, "this role cannot log in, so it has no password to reset");
     return put_role(call, call.path["role"], role);
   });
 }
@@ -169,7 +167,7 @@ json connection_uri(Call& call) {
   const std::string role = call.query["role_name"].required().text(),
                     database = call.query["database_name"].required().text();
   const Input endpoint_id = call.query["endpoint_id"], branch = call.query["branch_id"];
-  const control::Endpoint endpoint =
+  const state::Endpoint endpoint =
       endpoint_id ? call.endpoint(endpoint_id.text())
                   : call.primary_of(call.branch(branch.text(control::default_branch(call.project()).branch.id)));
   if (branch.text(endpoint.branch_id) != endpoint.branch_id)
@@ -207,7 +205,7 @@ std::string wake_for_schema(Call& call, const std::string& branch_id, const Inpu
 std::string schema_of(Call& call, const std::string& branch_id, const Input& lsn, const Input& time) {
   const std::string database = call.query["db_name"].required().text();
   const std::string name = wake_for_schema(call, branch_id, lsn, time);
-  const control::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
+  const state::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
   return without_restrict_key(or_throw(control::run_schema_dump(call.cluster, endpoint, database)));
 }
 
@@ -247,7 +245,7 @@ void submit_catalog_changes(Call& call,
   or_throw(synced);
   call.timeout = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
   call.submit([&](control::Operation& operation, state::Instant) {
-    const control::Endpoint primary = call.primary_of(call.branch());
+    const state::Endpoint primary = call.primary_of(call.branch());
     operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
     operation.holds = {"catalog of " + primary.branch_id};
     for (control::CatalogChange& change : plan(or_throw(control::load_catalog(call.cluster, primary.timeline)))) {

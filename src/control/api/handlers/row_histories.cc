@@ -1,8 +1,8 @@
 // Handlers for the history of a row: /projects/{project}/row_histories.
 #include "control/api/call.h"
 #include "control/api/handlers/job_requests.h"
-#include "control/jobs/row_history.h"
-#include "control/state/history_timelines.h"
+#include "control/features/jobs/row_history.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -18,7 +18,7 @@ bool may_read_before(Call& call, const state::TimelineConfig& timeline) {
                     jobs::State{call.project().id, timeline.id, Lsn(timeline.start_lsn.bytes() - 1)});
     return true;
   } catch (const Error& error) {
-    if (error.code != control::kPermissionDenied) throw;
+    if (error.code != kPermissionDenied) throw;
     return false;
   }
 }

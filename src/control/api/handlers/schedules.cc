@@ -36,8 +36,8 @@ bool must_wait(const Call& call, const control::Schedule& schedule) {
 }
 
 void stage_schedule(Call& call, const control::Schedule& schedule) {
-  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"],
-                      schedule.items.empty() ? "" : control::json_text(schedule)});
+  call.cluster.stage(
+      {kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : json_text(schedule)});
 }
 
 json get_schedule(Call& call) {
@@ -83,10 +83,10 @@ bool take_if_due(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     control::Schedule schedule = load_schedule(call);
     const std::optional<control::ScheduleItem> due = control::due_item(schedule, now.at);
-    if (!due) reject_request(control::kObjectLocked, "another request has just changed the backup schedule");
+    if (!due) reject_request(kObjectLocked, "another request has just changed the backup schedule");
     state::Branch& snapshot = plan_snapshot(call, operation, source).branch;
     snapshot.label = fmt::format("{} {}Z", due->frequency, rfc3339(now.at).substr(0, 16));
-    snapshot.annotation = control::json_text({{"schedule", due->frequency}});
+    snapshot.annotation = json_text({{"schedule", due->frequency}});
     if (due->retention_seconds != 0) snapshot.expires_at = now.at + 1000 * due->retention_seconds;
     schedule.served_before = std::exchange(schedule.served_at, now.at);
     schedule.operation_id = operation.id;

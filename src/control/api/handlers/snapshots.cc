@@ -5,7 +5,7 @@
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
 #include "control/core/hidden_snapshots.h"
-#include "control/state/names.h"
+#include "common/state/names.h"
 
 namespace helium::api {
 namespace {
@@ -16,8 +16,7 @@ bool is_listed_snapshot(const state::Branch& branch) {
 
 state::TimelineConfig& find_snapshot(Call& call, const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id);
-  if (!timeline || !is_listed_snapshot(timeline->branch))
-    reject_request(control::kObjectNotFound, "snapshot not found");
+  if (!timeline || !is_listed_snapshot(timeline->branch)) reject_request(kObjectNotFound, "snapshot not found");
   return *timeline;
 }
 
@@ -118,8 +117,7 @@ void finalize_restore(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     state::TimelineConfig& restored = call.branch();
     if (restored.branch.source_branch_id.empty())
-      reject_request(control::kNotAllowed,
-                     "this branch was not restored from a snapshot, or its restore is already finalized");
+      reject_request(kNotAllowed, "this branch was not restored from a snapshot, or its restore is already finalized");
     const state::TimelineConfig& target = call.branch(std::exchange(restored.branch.source_branch_id, ""));
     authorize(call, Permission::kChange, {.timeline = &target});
     or_throw(control::plan_swap(operation, target, restored));
@@ -129,7 +127,7 @@ void finalize_restore(Call& call) {
     const control::Catalog catalog =
         or_throw(control::last_known_catalog(call.cluster, {call.project().id, restored.id}));
     if (catalog.clears_secrets || catalog.secrets_cleared_lsn > restored.start_lsn.bytes())
-      reject_request(control::kNotAllowed,
+      reject_request(kNotAllowed,
                      "this branch was restored as the copy of a protected branch, so it lacks the passwords of "
                      "subscriptions and user mappings, and other secrets",
                      "Restore the snapshot again, now that its branch is not protected.");

@@ -6,8 +6,8 @@
 #include "control/core/operations/effects.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -15,10 +15,10 @@ namespace {
 // Gives the endpoint that the operation's last step creates the settings of the branch's primary, so that the copy is
 // tested with them.
 void use_settings_of_primary(Call& call, control::Operation& operation, const TimelineId& source) {
-  const std::vector<control::Endpoint> endpoints = control::endpoints_on(call.cluster, {operation.tenant, source});
-  const control::Endpoint* primary = control::primary_among(endpoints, source);
+  const std::vector<state::Endpoint> endpoints = control::endpoints_on(call.cluster, {operation.tenant, source});
+  const state::Endpoint* primary = state::primary_among(endpoints, source);
   if (primary == nullptr) return;
-  control::Endpoint endpoint = or_throw(control::decode_endpoint(operation.steps.back().input));
+  state::Endpoint endpoint = or_throw(state::decode_endpoint(operation.steps.back().input));
   endpoint.settings = primary->settings;
   endpoint.api_settings.max_units = std::max(endpoint.api_settings.max_units, primary->api_settings.max_units);
   endpoint.settings.erase("archive_mode");  // The copy must not write to the branch's WAL archive.
@@ -36,7 +36,7 @@ void upgrade_branch(Call& call) {
   const BranchSource source = choose_source(call, call.branch(), none, none);
   call.submit([&](control::Operation& operation, state::Instant) {
     if (call.branch().id != source_id)
-      reject_request(control::kObjectLocked, "another request has just changed the branch", "Try again.");
+      reject_request(kObjectLocked, "another request has just changed the branch", "Try again.");
     // The copy inherits roles and passwords by the same rules as a child branch.
     or_throw(control::plan_branch(call.project(), operation, source.spec));
     const state::TimelineConfig& copy = initialize_new_timeline(call, source);
@@ -46,7 +46,7 @@ void upgrade_branch(Call& call) {
     use_settings_of_primary(call, operation, source_id);
     or_throw(control::finish_upgrade_plan(call.project(), operation));
     // Reject settings that the new version lacks before any endpoint is stopped.
-    for (control::Endpoint endpoint : control::endpoints_on(call.cluster, {operation.tenant, source_id})) {
+    for (state::Endpoint endpoint : control::endpoints_on(call.cluster, {operation.tenant, source_id})) {
       if (endpoint.mode == EndpointMode::kStatic ||
           control::effective_pg_settings(call.cluster.config, endpoint.tenant, endpoint.settings).empty())
         continue;

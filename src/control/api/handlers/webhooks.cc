@@ -81,7 +81,7 @@ control::Webhook path_webhook(Call& call) {
   const std::string project = to_string(call.project().id);
   const Result<control::Webhook> found = control::load_webhook(call.cluster, call.path["webhook"]);
   if (found ? found->project != project : found.error().code == ErrorCode::kNotFound)
-    reject_request(control::kObjectNotFound, "webhook not found");
+    reject_request(kObjectNotFound, "webhook not found");
   return or_throw(found);
 }
 
@@ -108,7 +108,7 @@ json create_webhook(Call& call) {
   const std::string secret = control::new_webhook_secret();
   commit_webhook_change(call, [&] {
     if (or_throw(control::list_webhooks(call.cluster, call.project().id)).size() >= control::kWebhooksPerProject)
-      reject_request(control::kNotAllowed,
+      reject_request(kNotAllowed,
                      fmt::format("the project has reached its limit of {} webhooks", control::kWebhooksPerProject),
                      "Delete one first.");
     webhook.sealed_secret = or_throw(control::seal_webhook_secret(call.cluster, webhook, secret));
@@ -153,7 +153,7 @@ json send_test_event(Call& call) {
   control::Delivery delivery;
   commit_webhook_change(call, [&] {
     const control::Webhook webhook = path_webhook(call);
-    if (!webhook.is_enabled) reject_request(control::kNotAllowed, "the webhook is disabled", "Enable it first.");
+    if (!webhook.is_enabled) reject_request(kNotAllowed, "the webhook is disabled", "Enable it first.");
     delivery = control::make_delivery(webhook, "webhook.test", {{"webhook_id", webhook.id}}, state::unix_millis());
     return control::enqueue_delivery(call.cluster, delivery);
   });

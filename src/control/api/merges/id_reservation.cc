@@ -2,8 +2,8 @@
 
 #include "control/api/access/authorize.h"
 #include "control/core/branch_rules.h"
-#include "control/merges/merge_runner.h"
-#include "control/merges/reserved_ids.h"
+#include "control/features/merges/merge_runner.h"
+#include "control/features/merges/reserved_ids.h"
 
 namespace helium::api {
 namespace {
@@ -42,7 +42,7 @@ json created_branch_response(Call& call) {
   const Result<json> reserved =
       merges::reserve_ids(call.engine, call.cluster, call.operation.tenant, call.operation.branch_id);
   if (!reserved) {
-    reject_request(control::kNotAllowed, "could not reserve ids: " + control::public_text(reserved.error()),
+    reject_request(kNotAllowed, "could not reserve ids: " + control::public_text(reserved.error()),
                    delete_new_branch(call) ? "The branch was not created." : "Delete the new branch, and try again.");
   }
   or_throw(call.cluster.refresh());

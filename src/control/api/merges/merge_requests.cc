@@ -8,11 +8,11 @@
 #include "control/api/handlers/job_requests.h"
 #include "control/api/merges/merge_views.h"
 #include "control/core/branch_rules.h"
-#include "control/jobs/diffs.h"
-#include "control/jobs/program.h"
-#include "control/merges/merge_program.h"
-#include "control/merges/merge_runner.h"
-#include "control/merges/merge_store.h"
+#include "control/features/jobs/diffs.h"
+#include "control/features/jobs/program.h"
+#include "control/features/merges/merge_program.h"
+#include "control/features/merges/merge_runner.h"
+#include "control/features/merges/merge_store.h"
 #include "diff/merge_report/merge_report.h"
 
 namespace helium::api {
@@ -35,7 +35,7 @@ std::string bounded_text(const Input& input, size_t bytes_max, const std::string
 // A merge request shows the data of both branches, and its rehearsal is a copy of the target.
 void check_may_read_branches(Call& call, const MergeRequest& request) {
   if (!is_authorized(call, Permission::kSeeResult, {.creator_key_id = request.creator_key_id}))
-    reject_request(control::kObjectNotFound, "merge request not found");
+    reject_request(kObjectNotFound, "merge request not found");
   for (const std::string& id : {request.source_branch_id, request.target_branch_id}) {
     if (const state::TimelineConfig* branch = control::find_branch_by_id(call.project(), id))
       authorize(call, Permission::kReadRows, {.timeline = branch});
@@ -103,13 +103,13 @@ void read_merge_branches(Call& call, MergeRequest& request) {
   const state::TimelineConfig& target =
       branch_or_key_parent(call, call.body["target_branch_id"].text(parent != nullptr ? parent->branch.id : ""));
   if (source.id == target.id)
-    reject_request(control::kInvalidRequest, "the source and the target of a merge must be different branches");
+    reject_request(kInvalidRequest, "the source and the target of a merge must be different branches");
   const auto end_of = [&](const state::TimelineConfig& branch) {
     return jobs::State{request.tenant, branch.id, Lsn::max()};
   };
   const std::optional<jobs::State> fork = jobs::find_fork(call.project(), end_of(source), end_of(target));
   if (!fork) {
-    reject_request(control::kNotAllowed,
+    reject_request(kNotAllowed,
                    fmt::format("branches '{}' and '{}' have no common history", source.branch_name, target.branch_name),
                    "A schema-only, anonymized, upgraded or promoted branch cannot be merged with its origin.");
   }
@@ -131,7 +131,7 @@ void read_table_restore(const Input& body, MergeRequest& request) {
 void read_reverted_merge(Call& call, MergeRequest& request, jobs::Login& login) {
   const MergeRequest reverted = readable_request(call, call.body["merge_request_id"].required().text());
   if (reverted.status != merges::RequestStatus::kMerged)
-    reject_request(control::kObjectConflict, fmt::format("merge request {} was not merged", reverted.id));
+    reject_request(kObjectConflict, fmt::format("merge request {} was not merged", reverted.id));
   if (!login.database.empty() && login.database != reverted.database)
     call.body["database_name"].reject("must be the database of the merge request");
   login = {reverted.database, login.role.empty() ? reverted.role : login.role};
@@ -176,7 +176,7 @@ void choose_merge_login(Call& call, MergeRequest& request, const jobs::Login& re
   const control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {request.tenant, target.id}));
   const jobs::Login login = or_throw(jobs::choose_login(catalog, requested));
   if (catalog.roles.at(login.role).sealed_password.empty()) {
-    reject_request(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", login.role),
+    reject_request(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", login.role),
                    "Reset the role's password through the API, or choose another role.");
   }
   request.database = login.database;
@@ -253,7 +253,7 @@ diff::MergeReport open_merge_report(const MergeRequest& request) {
   const Result<std::filesystem::path> file =
       jobs::output_file(request.tenant, request.report_job_id, merges::kReportFileName);
   if (file) return or_throw(diff::MergeReport::open(*file));
-  reject_request(control::kObjectNotFound, "the conflicts of this merge request are not stored",
+  reject_request(kObjectNotFound, "the conflicts of this merge request are not stored",
                  request.is_open() ? "Update the merge request to rehearse it again." : "");
 }
 
@@ -314,7 +314,7 @@ std::map<std::string, merges::Resolution> read_resolutions(const Input& input, c
       item["choice"].reject(fmt::format("must be one of {} for this conflict", choices.dump()));
     conflict->at("version").get_to(resolution.version);
     if (item["version"].text(resolution.version) != resolution.version)
-      reject_request(control::kObjectConflict, fmt::format("the rows of conflict {} have changed", id),
+      reject_request(kObjectConflict, fmt::format("the rows of conflict {} have changed", id),
                      "Review the conflict again.");
     if (resolution.choice == "edit")
       resolution.values = read_edited_values(item["values"], *conflict);
@@ -361,10 +361,10 @@ int64_t read_revision(Call& call) { return call.body["revision"].required().inte
 json approve_merge_request(Call& call) {
   return change_merge_request(call, [&](MergeRequest& request) {
     if (call.body["digest"].text(request.digest()) != request.digest())
-      reject_request(control::kObjectConflict, "the merge request has another digest now", "Review it again.");
+      reject_request(kObjectConflict, "the merge request has another digest now", "Review it again.");
     // A diff that the reviewer has made instead may differ, because the source's server can lie.
     if (request.status == merges::RequestStatus::kReady && !jobs::diff_file(request.tenant, request.plan->diff_id)) {
-      reject_request(control::kObjectConflict, "the diff of the merge request is no longer stored",
+      reject_request(kObjectConflict, "the diff of the merge request is no longer stored",
                      "Update the merge request, and review its diff.");
     }
     return merges::approve(request, read_revision(call),

@@ -1,7 +1,7 @@
 #include "control/api/merges/merge_views.h"
 
 #include "control/core/branch_rules.h"
-#include "control/merges/merge_runner.h"
+#include "control/features/merges/merge_runner.h"
 
 namespace helium::api {
 namespace {

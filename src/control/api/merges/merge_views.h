@@ -2,7 +2,7 @@
 #pragma once
 
 #include "control/api/call.h"
-#include "control/merges/merge_request.h"
+#include "control/features/merges/merge_request.h"
 
 namespace helium::api {
 

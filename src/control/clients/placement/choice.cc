@@ -8,7 +8,7 @@
 #include "common/base/text/json.h"
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
-#include "node/daemons/stopping_nodes.h"
+#include "control/election/stopping_nodes.h"
 
 namespace helium::clients {
 
@@ -68,7 +68,7 @@ Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster)
   for (const uint64_t id : config.pageservers_by_tenant_count()) {
     const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
     if (node != nullptr && node->status == state::NodeStatus::kActive && !avoided.pageservers.contains(id) &&
-        !node::is_node_stopping(cluster, node->id) && check_pageserver(config, id))
+        !election::is_node_stopping(cluster, node->id) && check_pageserver(config, id))
       return id;
   }
   return choose_pageserver(config);

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

@@ -7,7 +7,7 @@
 
 #include <functional>
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

@@ -9,10 +9,10 @@
 #include "common/wire/proxy_link.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/history_timelines.h"
-#include "control/state/work_lock.h"
+#include "control/store/documents.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/history_timelines.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::control {

@@ -6,7 +6,8 @@
 // the timeline's own (docs/decisions/0023-roles-and-superusers.md).
 #pragma once
 
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -4,7 +4,7 @@
 #include <openssl/evp.h>
 
 #include "common/auth/random.h"
-#include "control/state/state_files.h"
+#include "control/store/state_files.h"
 
 namespace helium::control {
 namespace {

@@ -3,7 +3,7 @@
 // bytes), the ciphertext and the tag (16 bytes). The tenant id and the role name are additional authenticated data.
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

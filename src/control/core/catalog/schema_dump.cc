@@ -12,8 +12,8 @@
 #include "common/sandbox/bubblewrap.h"
 #include "control/core/computes/endpoint_sockets.h"
 #include "control/core/operations/named_lock.h"
-#include "control/records/error_codes.h"
-#include "control/state/postgres_builds.h"
+#include "common/state/error_codes.h"
+#include "common/state/postgres_builds.h"
 
 namespace helium::control {
 namespace {

@@ -6,7 +6,8 @@
 // One dump per project and a few per cluster run at a time, and the others wait.
 #pragma once
 
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

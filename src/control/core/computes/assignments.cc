@@ -6,9 +6,9 @@
 
 #include "common/base/text/fields.h"
 #include "control/clients/placement/choice.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
+#include "control/store/documents.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/saved_assignments.h"
 
@@ -179,6 +179,20 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
   if (view.platform.empty()) view.platform = stored_platform(cluster, endpoint);
   if (view.platform.empty()) view.platform = platform_of(records, config.own_node, view.pg_version);
   return view;
+}
+
+std::vector<state::Endpoint> local_endpoints(const state::Cluster& cluster) {
+  std::vector<state::Endpoint> endpoints = load_endpoints(cluster);
+  std::erase_if(endpoints, [&](const state::Endpoint& each) { return !state::is_local(cluster.config, each); });
+  std::set<std::string> recorded;
+  for (const state::Endpoint& each : endpoints) recorded.insert(each.name);
+  for (const std::string& name : node::saved_assignment_names(cluster)) {
+    if (recorded.contains(name)) continue;
+    const Result<node::SavedAssignment> saved = node::read_saved_assignment(cluster, name);
+    if (saved && !saved->registration.empty())
+      endpoints.push_back(node::saved_endpoint(cluster, name, saved->registration));
+  }
+  return endpoints;
 }
 
 }  // namespace helium::control

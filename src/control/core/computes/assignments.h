@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "control/placement/plan_computes.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
+#include "common/state/work_lock.h"
 
 namespace helium::control {
 
@@ -81,4 +81,7 @@ Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::
                                                                    const ComputeNodeRecords& records);
 placement::ComputeView view_compute(const state::Cluster& cluster, const ComputeNodeRecords& records,
                                     const Endpoint& endpoint);
+// Returns the endpoints whose directory or processes may be on this machine.
+std::vector<state::Endpoint> local_endpoints(const state::Cluster& cluster);
+
 }  // namespace helium::control

@@ -14,7 +14,7 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/compute_messages.h"
 

@@ -15,9 +15,9 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/core/endpoints/wake.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::control {

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "control/core/computes/assignments.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

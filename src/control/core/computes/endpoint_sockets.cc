@@ -4,7 +4,7 @@
 
 #include "common/io/durable_file.h"
 #include "common/wire/proxy_link.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/relay_client.h"
 
 namespace helium::control {

@@ -4,7 +4,8 @@
 
 #include <memory>
 
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

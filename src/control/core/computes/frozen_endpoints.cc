@@ -5,7 +5,7 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/usage.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/old_primaries.h"

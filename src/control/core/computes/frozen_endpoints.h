@@ -5,8 +5,8 @@
 
 #pragma once
 
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

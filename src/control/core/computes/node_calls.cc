@@ -15,12 +15,12 @@
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "control/core/computes/assignments.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/front.h"
 #include "node/daemons/node_messages.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/frozen_records.h"
-#include "control/state/etcd/replica.h"
+#include "control/store/etcd/replica.h"
 
 namespace helium::control {
 namespace {

@@ -10,8 +10,8 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/units/unit_meter.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/local_limits.h"
 

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "control/placement/plan_computes.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

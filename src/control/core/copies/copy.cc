@@ -31,9 +31,9 @@
 #include "control/core/storage_errors.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/postgres_builds.h"
+#include "control/store/documents.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/postgres_builds.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/endpoints/launcher.h"
 
@@ -192,7 +192,7 @@ class CopyRun {
     HELIUM_TRY(pwrite_all(input, as_bytes(json_text(job)), 0));
     HELIUM_ASSIGN(const Fd output, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
     HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster_, id_.tenant,
+    HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster_, temporary_units(cluster_, id_.tenant),
                                                           {.argv = {program.string(), "copy"},
                                                            .stdin_fd = input.get(),
                                                            .stdout_fd = output.get(),

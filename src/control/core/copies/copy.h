@@ -4,7 +4,7 @@
 
 #include "control/core/copies/masking_rules.h"
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

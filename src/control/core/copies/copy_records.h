@@ -4,7 +4,7 @@
 #pragma once
 
 #include "control/core/copies/masking_rules.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -3,7 +3,7 @@
 #include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 

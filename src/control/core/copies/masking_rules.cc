@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 namespace {

@@ -8,10 +8,10 @@
 #include "common/wire/term_range.h"
 #include "control/clients/history_check.h"
 #include "control/clients/storage_api.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
-#include "control/state/pgpass.h"
-#include "control/state/state_files.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
+#include "control/store/pgpass.h"
+#include "control/store/state_files.h"
 #include "node/endpoints/agents.h"
 
 namespace helium::control {

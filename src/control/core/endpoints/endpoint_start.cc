@@ -23,9 +23,9 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/units/size_rules.h"
 #include "control/core/usage.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/branch_records.h"
-#include "control/state/history_timelines.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/branch_records.h"
+#include "control/store/history_timelines.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/launcher.h"
@@ -66,7 +66,7 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
   const TimelineId last_timeline =
-      decode_endpoint(node::read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
+      state::decode_endpoint(node::read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
   const state::TimelineConfig& timeline = *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   for (const TimelineId& newer :
        {state::recorded_timeline(cluster.dir(), timeline.branch).value_or(timeline.id), last_timeline}) {
@@ -97,7 +97,7 @@ Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const Cl
     other.autostart = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
   }
-  endpoint.autostart = !is_rehearsal_id(endpoint.branch_id);  // Only its own job has a use for a rehearsal.
+  endpoint.autostart = !state::is_rehearsal_id(endpoint.branch_id);  // Only its own job has a use for a rehearsal.
   return store_endpoint(cluster, endpoint, storage);
 }
 
@@ -464,7 +464,8 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   if (error)
     return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", dir.string(), error.message()));
   HELIUM_TRY(remove_endpoint_record(cluster, name));
-  if (current) node::remove_unused_primary_lock(cluster, *current);
+  if (current && endpoints_on(cluster, {current->tenant, current->timeline}).empty())
+    node::remove_unused_primary_lock(cluster, *current);
   if (current) publish_routes(cluster, {current->tenant, current->timeline});
   print_line("endpoint {} destroyed", name);
   return {};

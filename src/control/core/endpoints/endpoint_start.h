@@ -2,9 +2,10 @@
 // branch. The functions block and print their progress.
 #pragma once
 
-#include "control/records/endpoint.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -4,9 +4,9 @@
 #include "common/walclient/wal_proposer.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/work_lock.h"
 #include "node/endpoints/old_primaries.h"
 
 namespace helium::control {

@@ -4,6 +4,7 @@
 // the timeline in the meantime.
 
 #pragma once
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 

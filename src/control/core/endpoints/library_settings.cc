@@ -7,8 +7,8 @@
 #include "common/pg/files/system_settings.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/system_settings.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <string>
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

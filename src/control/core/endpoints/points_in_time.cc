@@ -10,9 +10,9 @@
 #include "control/core/operations/named_lock.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/state/config.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 namespace {

@@ -10,8 +10,8 @@
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/process/ports.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "control/state/project.h"
+#include "common/state/project.h"
 
 namespace helium::control {
 

@@ -20,11 +20,11 @@
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/system_settings.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/config.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/notice.h"
-#include "control/state/postgres_builds.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/config.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/sandbox_addresses.h"
 
@@ -108,8 +108,14 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   // A timeline is assigned its safekeepers when its first endpoint starts. Until then, list the active safekeepers,
   // which it would be assigned.
   if (described.members.empty()) described.members = cluster.config.safekeepers_for_new_timeline();
+  Endpoint sized = endpoint;
+  if (is_temporary(endpoint)) {
+    const wire::ComputeUnits units = temporary_units(cluster, endpoint.tenant);
+    sized.api_settings.min_units = units.min;
+    sized.api_settings.max_units = units.max;
+  }
   json registration = parse_json(encode_endpoint(
-      endpoint, cluster.config, described, pg_bin_dir, storage,
+      sized, cluster.config, described, pg_bin_dir, storage,
       endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint)));
   registration.update(inherited_fields(cluster, endpoint));
   return registration.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
@@ -215,7 +221,7 @@ Status import_endpoint_directories(const state::Cluster& cluster) {
       const std::string name = entry->path().filename();
       if (cluster.state().find(state::kEndpointKind, name)) continue;
       Result<Endpoint> endpoint =
-          decode_endpoint(node::read_registration(cluster, entry->path() / "endpoint.json").value_or(""));
+          state::decode_endpoint(node::read_registration(cluster, entry->path() / "endpoint.json").value_or(""));
       if (!endpoint) continue;
       endpoint->name = name;
       follow_branch(cluster.config, *endpoint);

@@ -9,9 +9,9 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
-#include "control/state/state_store.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
+#include "control/store/state_store.h"
 
 namespace helium::control {
 

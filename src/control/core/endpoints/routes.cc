@@ -15,11 +15,11 @@
 #include "control/core/operations/operation_store.h"
 #include "control/core/operations/pending_work.h"
 #include "control/core/tokens/token_records.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/state/config.h"
-#include "control/state/history_timelines.h"
-#include "control/state/release.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/config.h"
+#include "control/store/history_timelines.h"
+#include "common/state/release.h"
 
 namespace helium::control {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "common/base/text/json.h"
 #include "control/core/computes/node_calls.h"
-#include "control/records/endpoint_records.h"
+#include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/settings_file.h"
 

@@ -7,8 +7,8 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "control/records/endpoint.h"
-#include "control/state/cluster.h"
+#include "common/state/endpoint.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

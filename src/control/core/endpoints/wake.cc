@@ -13,8 +13,8 @@
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/storage_errors.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 namespace {

@@ -8,7 +8,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
-#include "control/state/notice.h"
+#include "common/state/notice.h"
 #include "common/base/failpoint.h"
 #include "control/core/operations/named_lock.h"
 

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "control/core/operations/engine.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

@@ -6,7 +6,7 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/text/json.h"
-#include "control/backup/state_upload.h"
+#include "control/features/backup/state_upload.h"
 #include "control/clients/assignment.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -26,13 +26,13 @@
 #include "control/core/storage_errors.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint_records.h"
-#include "control/records/error_codes.h"
-#include "control/state/config.h"
-#include "control/state/history_timelines.h"
-#include "control/state/state_store.h"
-#include "control/state/work_lock.h"
+#include "control/store/documents.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/config.h"
+#include "control/store/history_timelines.h"
+#include "control/store/state_store.h"
+#include "common/state/work_lock.h"
 
 namespace helium::control {
 namespace {
@@ -43,7 +43,7 @@ void maybe_crash(std::string_view when, StepKind kind) {
 
 // Registers an endpoint as a command has described it. Unlike the API, a command can set every field, also the ports.
 Status put_endpoint_of_command(state::Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
+  HELIUM_ASSIGN(Endpoint requested, state::decode_endpoint(registration));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(requested.tenant));
   const Result<Endpoint> existing = find_endpoint(cluster, requested.name);
@@ -60,7 +60,7 @@ Status put_endpoint_of_command(state::Cluster& cluster, const std::string& regis
 }
 
 Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
+  HELIUM_ASSIGN(Endpoint requested, state::decode_endpoint(registration));
   {
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load(requested.tenant));
@@ -338,7 +338,7 @@ Step put_endpoint_step(const Endpoint& endpoint) {
 void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
   for (const Endpoint& endpoint : endpoints_on(cluster, id)) {
-    if (!is_rehearsal_id(endpoint.branch_id)) registrations.push_back(put_endpoint_step(endpoint).input);
+    if (!state::is_rehearsal_id(endpoint.branch_id)) registrations.push_back(put_endpoint_step(endpoint).input);
   }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
 }
@@ -347,7 +347,7 @@ Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Op
   HELIUM_ASSIGN(const auto registrations,
                 load_document<std::vector<std::string>>(cluster, state::kRemovedEndpointsKind, recovery_id(id)));
   for (const std::string& registration : registrations) {
-    HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
+    HELIUM_ASSIGN(const Endpoint endpoint, state::decode_endpoint(registration));
     if (!find_endpoint(cluster, endpoint.name)) operation.steps.push_back(put_endpoint_step(endpoint));
   }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id)});

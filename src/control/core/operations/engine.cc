@@ -12,7 +12,7 @@
 #include "control/core/quotas.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 #include "control/core/operations/named_lock.h"
 
 namespace helium::control {

@@ -10,7 +10,7 @@
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/shares/shared_pool.h"
-#include "control/state/tenants/cluster_pool.h"
+#include "control/store/tenants/cluster_pool.h"
 
 namespace helium::control {
 

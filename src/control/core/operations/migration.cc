@@ -11,10 +11,10 @@
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/operation_store.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/notice.h"
-#include "control/state/work_lock.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/notice.h"
+#include "common/state/work_lock.h"
 
 namespace helium::control {
 namespace {

@@ -13,6 +13,7 @@
 #pragma once
 
 #include <stop_token>
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

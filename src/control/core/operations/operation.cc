@@ -6,7 +6,7 @@
 
 #include "common/base/threads/backoff.h"
 #include "control/core/public_error.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -4,7 +4,7 @@
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "control/core/webhooks/events.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 

@@ -1,7 +1,7 @@
 // Stores and loads operations in control.db.
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 #include "control/core/operations/operation.h"
 
 namespace helium::control {

@@ -26,7 +26,7 @@ std::vector<Endpoint> pending_endpoints(const Operation& operation) {
   std::vector<Endpoint> endpoints;
   for (const Step& step : remaining_steps(operation)) {
     if (step.kind != StepKind::kPutEndpoint) continue;
-    if (Result<Endpoint> endpoint = decode_endpoint(step.input)) endpoints.push_back(std::move(*endpoint));
+    if (Result<Endpoint> endpoint = state::decode_endpoint(step.input)) endpoints.push_back(std::move(*endpoint));
   }
   return endpoints;
 }

@@ -8,7 +8,7 @@
 #include <set>
 
 #include "control/core/operations/operation.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

@@ -9,8 +9,8 @@
 
 #include <algorithm>
 
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 

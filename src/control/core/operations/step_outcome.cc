@@ -3,7 +3,7 @@
 #include "control/core/branch_rules.h"
 #include "control/core/operations/operation.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 namespace {

@@ -4,7 +4,7 @@
 
 #include "common/base/text/fields.h"
 #include "control/core/operations/operation.h"
-#include "control/state/config.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -7,7 +7,7 @@
 
 #include "control/core/shares/request_shares.h"
 #include "control/core/shares/shared_pool.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 namespace {

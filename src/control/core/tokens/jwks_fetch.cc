@@ -8,7 +8,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/public_request.h"
 #include "control/core/tokens/token_records.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 namespace {

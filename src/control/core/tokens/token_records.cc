@@ -2,7 +2,7 @@
 
 #include "control/core/catalog/catalog.h"
 #include "control/core/catalog/password_encryption.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 namespace {

@@ -7,8 +7,8 @@
 
 #include "common/base/text/fields.h"
 #include "common/wire/token_access.h"
-#include "control/state/cluster.h"
-#include "control/state/config.h"
+#include "control/store/cluster.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 

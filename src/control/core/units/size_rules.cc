@@ -7,7 +7,7 @@
 #include "common/base/quantity.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
-#include "control/records/error_codes.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 
@@ -22,7 +22,8 @@ Status check_settings_fit_size(const state::ClusterConfig& config, const Endpoin
               "Lower shared_buffers or max_connections, or raise the endpoint's maximum size.");
 }
 
-Status check_size_is_allowed(const state::ClusterConfig& config, const ApiSettings& before, const ApiSettings& after) {
+Status check_size_is_allowed(const state::ClusterConfig& config, const state::ApiSettings& before,
+                             const state::ApiSettings& after) {
   const double highest = config.compute_limits.units_max;
   if (!config.compute_limits.enabled || (after.min_units <= std::max(highest, before.min_units) &&
                                          after.max_units <= std::max(highest, before.max_units)))

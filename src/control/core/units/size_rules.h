@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "control/records/endpoint.h"
-#include "control/state/config.h"
+#include "common/state/endpoint.h"
+#include "common/state/config.h"
 
 namespace helium::control {
 
@@ -18,6 +18,7 @@ inline double default_min_units(const state::ClusterConfig& config) {
 Status check_settings_fit_size(const state::ClusterConfig& config, const Endpoint& endpoint);
 
 // Returns kNotAllowed if a caller of the API raises a size above the setting compute-units-max. Does no I/O.
-Status check_size_is_allowed(const state::ClusterConfig& config, const ApiSettings& before, const ApiSettings& after);
+Status check_size_is_allowed(const state::ClusterConfig& config, const state::ApiSettings& before,
+                             const state::ApiSettings& after);
 
 }  // namespace helium::control

@@ -8,8 +8,9 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
-#include "control/records/endpoint.h"
+#include "common/state/endpoint.h"
 #include "node/limits/endpoint_groups.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -21,10 +21,10 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/records/documents.h"
-#include "control/records/endpoint.h"
-#include "control/records/endpoint_records.h"
-#include "control/state/postgres_builds.h"
+#include "control/store/documents.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/postgres_builds.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/endpoints/launcher.h"
 
@@ -75,7 +75,7 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
   HELIUM_TRY(pwrite_all(input, as_bytes(json_text(library_settings)), 0));
   HELIUM_ASSIGN(const Fd report, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_RDWR, 0600));
-  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, operation.tenant,
+  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, temporary_units(cluster, operation.tenant),
                                                         {.argv = std::move(arguments),
                                                          .stdin_fd = input.get(),
                                                          .stdout_fd = report.get(),

@@ -3,12 +3,12 @@
 #pragma once
 
 #include "control/core/operations/operation.h"
-#include "control/state/cluster.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 
 // Returns kInvalidRequest unless this version is installed with the programs that an upgrade to it needs. Also
-// records its build (control/state/postgres_builds.h).
+// records its build (common/state/postgres_builds.h).
 Status check_upgrade_programs(const state::Cluster& cluster, int pg_version);
 
 // Call this before each step of an upgrade. Stores the step as the operation's progress. Fails if the upgrade was

@@ -6,7 +6,7 @@
 
 #include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
-#include "control/records/documents.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 

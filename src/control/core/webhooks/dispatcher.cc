@@ -7,7 +7,7 @@
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/public_request.h"
 #include "control/core/webhooks/delivery_rules.h"
-#include "control/records/log_limiter.h"
+#include "common/state/log_limiter.h"
 
 namespace helium::control {
 namespace {

@@ -3,6 +3,7 @@
 // A delivery is one event for one webhook. It is a pending document until it succeeds or is given up, and then becomes
 // a finished document, which only serves the list of recent deliveries. Errors: kCorrupt, and those of StateStore.
 #pragma once
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -1,0 +1,1 @@
+add_component(election UNOPTIMIZED PRECOMPILED control DEPS store node)

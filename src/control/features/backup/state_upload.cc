@@ -1,0 +1,208 @@
+#include "control/features/backup/state_upload.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/file.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <future>
+#include <memory>
+#include <thread>
+
+#include "common/base/log.h"
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/thread.h"
+#include "common/io/durable_file.h"
+#include "common/object_store/marker.h"
+#include "common/object_store/open_store.h"
+#include "common/wire/json_reader.h"
+#include "control/features/backup/restore_record.h"
+#include "control/features/backup/state_archive.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/etcd/marker_options.h"
+#include "common/base/text/json.h"
+
+namespace helium::backup {
+namespace {
+
+constexpr const char* kKeyId = "key";
+constexpr auto kUploadLockTimeout = std::chrono::seconds(10);
+constexpr auto kStoreCheckInterval = std::chrono::minutes(1), kWarningDelay = std::chrono::minutes(2);
+
+constexpr int kPauseFactor = 20;
+constexpr std::chrono::seconds kPauseMax{30};
+
+std::chrono::nanoseconds thread_cpu_time() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
+}
+
+// The content of backup/status.json. The file is not synced, because its loss only causes another upload.
+struct UploadProgress {
+  state::Revision revision = 0;  // The revision that the store has.
+  state::UnixMillis uploaded_at = 0;
+  state::UnixMillis pending_since = 0;  // When an upload of later changes was first attempted, or 0.
+  std::string error{};
+};
+
+std::filesystem::path backup_dir(const state::Cluster& cluster) { return cluster.dir() / "backup"; }
+
+UploadProgress read_progress(const state::Cluster& cluster) {
+  const auto body = try_parse_json(read_text_file(backup_dir(cluster) / "status.json").value_or(""));
+  if (!body.is_object()) return {};
+  const auto number = [&](const char* name) {
+    return static_cast<int64_t>(wire::json_field<uint64_t>(body, name).value_or(0));
+  };
+  return {number("revision"), number("uploaded_at"), number("pending_since"),
+          wire::json_field<std::string>(body, "error").value_or("")};
+}
+
+Status write_progress(const state::Cluster& cluster, const UploadProgress& progress) {
+  const nlohmann::json body{{"revision", progress.revision},
+                            {"uploaded_at", progress.uploaded_at},
+                            {"pending_since", progress.pending_since},
+                            {"error", progress.error}};
+  const std::filesystem::path file = backup_dir(cluster) / "status.json", temporary = file.string() + ".tmp";
+  HELIUM_ASSIGN(const Fd out, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY, 0600));
+  HELIUM_TRY(pwrite_all(out, as_bytes(body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)), 0));
+  return std::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename status.json", errno);
+}
+
+Result<Fd> lock_uploads(const state::Cluster& cluster) {
+  std::error_code ignored;  // open_file() reports the error. A removed cluster directory is not created again.
+  std::filesystem::create_directory(backup_dir(cluster), ignored);
+  HELIUM_ASSIGN(Fd lock, open_file(backup_dir(cluster) / "lock", O_CREAT | O_RDWR, 0600));
+  const auto deadline = std::chrono::steady_clock::now() + kUploadLockTimeout;
+  while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno("lock backup/lock", errno);
+    if (std::chrono::steady_clock::now() >= deadline)
+      return fail(ErrorCode::kTimeout, "timed out waiting for an earlier upload to the object store");
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+  }
+  return lock;
+}
+
+// What a process keeps from one upload to the next. The upload lock already excludes other threads, so nobody waits for
+// the mutex.
+class UploadSession {
+ public:
+  Result<state::Revision> upload(const state::Cluster& cluster, const StoreLocation& location, const ClusterKey& key) {
+    const MutexLock lock(mutex_);
+    if (!marker_ || location.text != location_.text || location.s3 != location_.s3) {
+      HELIUM_ASSIGN(store_, open_store(location));
+      marker_ = std::make_shared<Marker>(store_, state::control_marker_options(cluster, location));
+      location_ = location;
+    }
+    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));  // An old leader would upload an older state.
+    HELIUM_ASSIGN(const std::optional<MarkerRecord> record, marker_->newest_local());
+    return writer_.upload(*fenced_store(store_, marker_), key, record ? record->version.incarnation : 1,
+                          cluster.state().records(), state::unix_millis());
+  }
+
+ private:
+  Mutex mutex_;
+  StoreLocation location_ GUARDED_BY(mutex_);
+  std::shared_ptr<ObjectStore> store_ GUARDED_BY(mutex_);
+  std::shared_ptr<Marker> marker_ GUARDED_BY(mutex_);
+  StateWriter writer_ GUARDED_BY(mutex_);
+};
+
+// An interrupted restore uploads nothing, because its state may still have the original's configuration.
+// Neither does a node without the control role, which does not have the state.
+bool may_upload(const state::Cluster& cluster) {
+  return cluster.object_store() && cluster.config.runs_role(state::NodeRole::kControl) &&
+         load_restore_record(cluster).value_or(RestoreRecord()).step >= RestoreStep::kRecovered;
+}
+
+}  // namespace
+
+Result<ClusterKey> load_cluster_key(const state::Cluster& cluster) {
+  const Result<state::Document> found = cluster.state().find(kBackupKind, kKeyId);
+  if (found) return parse_cluster_key(found->body);
+  if (found.error().code != ErrorCode::kNotFound) return fail(found.error());
+  return fail(ErrorCode::kNotFound, "the cluster has no key yet", "Run 'helium start', which creates it.");
+}
+
+Result<bool> ensure_cluster_key(const state::Cluster& cluster) {
+  state::RecordStore& records = cluster.state().records();
+  while (true) {
+    HELIUM_ASSIGN(const state::Revision revision, records.revision());
+    const Result<ClusterKey> key = load_cluster_key(cluster);
+    if (key) return false;
+    if (key.error().code != ErrorCode::kNotFound) return fail(key.error());
+    const std::string text = format_cluster_key(new_cluster_key(cluster.config.cluster_id));
+    const Result<state::Revision> committed = records.commit(revision, {{kBackupKind, kKeyId, "", text}});
+    if (committed) return true;
+    if (committed.error().code != ErrorCode::kExists) return fail(committed.error());
+  }
+}
+
+Status upload_state(const state::Cluster& cluster) {
+  if (!may_upload(cluster)) return {};
+  const Result<ClusterKey> key = load_cluster_key(cluster);
+  if (!key) return key.error().code == ErrorCode::kNotFound ? Status() : fail(key.error());
+  HELIUM_ASSIGN(const Fd lock, lock_uploads(cluster));
+  UploadProgress progress = read_progress(cluster);
+  // Errors of write_progress() are ignored, because a full disk must not prevent the upload.
+  if (progress.pending_since == 0) {
+    progress.pending_since = state::unix_millis();
+    (void)write_progress(cluster, progress);
+  }
+  static auto* const session = new UploadSession;  // Threads may use it after main() returns.
+  const Result<state::Revision> uploaded = session->upload(cluster, *cluster.object_store(), *key);
+  if (uploaded)
+    progress = {.revision = *uploaded, .uploaded_at = state::unix_millis()};
+  else
+    progress.error = uploaded.error().full_text();
+  (void)write_progress(cluster, progress);
+  return uploaded ? Status() : fail(Error(uploaded.error()).context("could not upload the control plane's state"));
+}
+
+Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {
+  if (!may_upload(opened) || state::etcd::is_follower(opened.dir()) || upload_status(opened).is_current) return {};
+  const auto cluster = std::make_shared<state::Cluster>(std::move(opened));
+  const auto outcome = std::make_shared<std::promise<Status>>();
+  std::future<Status> uploaded = outcome->get_future();
+  HELIUM_ASSIGN(std::thread thread, start_thread([cluster, outcome] { outcome->set_value(upload_state(*cluster)); }));
+  thread.detach();
+  if (uploaded.wait_for(timeout) == std::future_status::ready) return uploaded.get();
+  return fail(ErrorCode::kTimeout, "could not upload the control plane's state: the object store does not respond");
+}
+
+UploadStatus upload_status(const state::Cluster& cluster) {
+  const UploadProgress progress = read_progress(cluster);
+  UploadStatus status{.uploaded_at = progress.uploaded_at, .error = progress.error};
+  status.is_current = progress.error.empty() && progress.revision == cluster.state().records().revision().value_or(-1);
+  const bool is_waiting = !status.is_current && progress.pending_since != 0;
+  if (progress.uploaded_at != 0)
+    status.lag = std::chrono::milliseconds(
+        is_waiting ? std::max<state::UnixMillis>(state::unix_millis() - progress.pending_since, 0) : 0);
+  return status;
+}
+
+void ContinuousUpload::tick(const state::Cluster& cluster) {
+  const auto now = std::chrono::steady_clock::now();
+  if (succeeded_at_ && now - *succeeded_at_ < kStoreCheckInterval && upload_status(cluster).is_current) return;
+  if (now < paused_until_) return;
+  const std::chrono::nanoseconds cpu_before = thread_cpu_time();
+  const Status uploaded = upload_state(cluster);
+  if (uploaded) {
+    if (failing_since_) log::info("the control plane's state is uploaded again");
+    *this = {};
+    succeeded_at_ = now;
+    // Each upload repeats all changes since the last full one. With many projects, that would occupy a whole core.
+    paused_until_ =
+        now + std::min<std::chrono::nanoseconds>(kPauseFactor * (thread_cpu_time() - cpu_before), kPauseMax);
+  } else if (!failing_since_) {
+    failing_since_ = now;
+    log::info("the upload of the state will be retried", {{"error", uploaded.error()}});
+  } else if (now - *failing_since_ > kWarningDelay && !std::exchange(has_warned_, true)) {
+    log::warn("the control plane's state has no current backup", {{"error", uploaded.error()}});
+  }
+}
+
+}  // namespace helium::backup

@@ -1,0 +1,117 @@
+#include "control/features/jobs/states.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <thread>
+#include <vector>
+
+#include "common/base/threads/backoff.h"
+#include "control/clients/storage_api.h"
+#include "control/core/storage_errors.h"
+
+namespace helium::jobs {
+namespace {
+
+// The pageserver stores only two leases at a time, and refuses further requests meanwhile.
+Result<State> lease_with_retries(const state::Cluster& cluster, const TenantId& tenant,
+                                 const state::TimelineConfig& timeline, const clients::BranchPoint& point) {
+  constexpr Backoff kBackoff{Timeout(5), Timeout(200)};
+  constexpr uint64_t kAttempts = 15;
+  for (uint64_t attempt = 0;; ++attempt) {
+    const Result<clients::LeasedPoint> leased = clients::lease_point(cluster.config, tenant, timeline, point);
+    if (leased) return State{tenant, timeline.id, leased->renewal_lsn};
+    if (leased.error().code != ErrorCode::kUnavailable || attempt == kAttempts) return fail(leased.error());
+    std::this_thread::sleep_for(kBackoff.at(attempt));
+  }
+}
+
+Result<State> resolve_on(const state::Cluster& cluster, const TenantId& tenant, const state::TimelineConfig& branch,
+                         clients::PointInTime moment) {
+  if (branch.branch.is_snapshot()) moment = {.lsn = to_string(branch.start_lsn), .time = ""};
+  HELIUM_ASSIGN(const clients::BranchPoint point, clients::choose_branch_point(cluster.config, tenant, branch, moment));
+  const state::TimelineConfig& timeline = *cluster.config.find_timeline({tenant, point.ancestor_id});
+  // Access to a branch does not grant access to the history of its parent. The pageserver rejects an earlier time.
+  if (moment.time.empty() && point.lsn < timeline.start_lsn) {
+    return fail(kInvalidRequest,
+                fmt::format("the requested LSN is before the start of branch '{}' at {}", branch.branch_name,
+                            to_string(timeline.start_lsn)),
+                "Use the parent branch to read earlier data.");
+  }
+  return lease_with_retries(cluster, tenant, timeline, point);
+}
+
+// A timeline that a state descends from, and the last state of it that the state contains. That state is named on the
+// descendant that starts there, because a timeline retains its start for as long as it exists.
+struct Inherited {
+  TimelineId timeline;
+  State last;
+};
+
+std::vector<Inherited> inherited_by(const state::TenantConfig& tenant, State state) {
+  std::vector<Inherited> path;
+  const state::TimelineConfig* timeline = tenant.find_timeline(state.timeline);
+  while (timeline != nullptr) {
+    path.push_back({timeline->id, state});
+    if (timeline->start_lsn < state.lsn) state = {tenant.id, timeline->id, timeline->start_lsn};
+    timeline = timeline->ancestor_id ? tenant.find_timeline(*timeline->ancestor_id) : nullptr;
+  }
+  return path;
+}
+
+}  // namespace
+
+Result<State> resolve_state(const state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id,
+                            const clients::PointInTime& moment) {
+  const TenantTimelineId id = cluster.state().find_branch(branch_id).value_or(TenantTimelineId());
+  const state::TimelineConfig* branch = id.tenant == tenant ? cluster.config.find_timeline(id) : nullptr;
+  if (branch == nullptr || branch->branch.id != branch_id || branch->branch.deleted || branch->branch.is_history())
+    return fail(kObjectNotFound, "branch not found");
+  if (branch->creation || branch->branch.is_closed) {
+    return fail(kObjectLocked,
+                fmt::format("branch '{}' is being created, restored, upgraded or deleted", branch->branch_name),
+                "Try again when that has finished.");
+  }
+  if (branch->branch.is_snapshot() && !(moment.lsn.empty() && moment.time.empty()))
+    return fail(kInvalidRequest, "a snapshot has only one state", "Leave out the time or LSN.");
+  Result<State> state = resolve_on(cluster, tenant, *branch, moment);
+  if (state) return state;
+  Error error = control::branch_point_error(cluster.config, tenant, state.error());
+  // The pageserver knows only the id of the timeline.
+  const std::string_view prefix = "history of timeline ";
+  if (const size_t at = error.message.find(prefix); at != std::string::npos) {
+    error.message.replace(at, prefix.size() + to_string(branch->id).size(),
+                          fmt::format("history of branch '{}'", branch->branch_name));
+  }
+  return fail(std::move(error));
+}
+
+Result<State> lease_state(const state::Cluster& cluster, const State& state) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline({state.tenant, state.timeline});
+  if (timeline == nullptr) return fail(kInvalidRequest, "the branch of this state no longer exists");
+  Result<State> leased = lease_with_retries(cluster, state.tenant, *timeline, {state.timeline, state.lsn, false, {}});
+  if (leased) return leased;
+  if (leased.error().code == ErrorCode::kLsnTooOld) {
+    return fail(kInvalidRequest,
+                fmt::format("the state at LSN {} is older than the retained history", to_string(state.lsn)));
+  }
+  return fail(control::diagnose_outage(cluster.config, state.tenant, leased.error()));
+}
+
+std::optional<State> find_fork(const state::TenantConfig& tenant, const State& a, const State& b) {
+  const std::vector<Inherited> of_b = inherited_by(tenant, b);
+  for (const Inherited& by_a : inherited_by(tenant, a)) {
+    const auto by_b = std::ranges::find(of_b, by_a.timeline, &Inherited::timeline);
+    if (by_b != of_b.end()) return by_b->last.lsn < by_a.last.lsn ? by_b->last : by_a.last;
+  }
+  return std::nullopt;
+}
+
+State state_in_history(const state::TenantConfig& tenant, const State& state, Lsn lsn) {
+  const state::TimelineConfig* timeline = tenant.find_timeline(state.timeline);
+  while (timeline != nullptr && timeline->ancestor_id && lsn < timeline->start_lsn)
+    timeline = tenant.find_timeline(*timeline->ancestor_id);
+  return {tenant.id, timeline != nullptr ? timeline->id : state.timeline, lsn};
+}
+
+}  // namespace helium::jobs

@@ -1,0 +1,97 @@
+#include "control/features/merges/application.h"
+
+#include "common/base/failpoint.h"
+#include "control/core/public_error.h"
+#include "control/features/merges/base_lookup.h"
+#include "control/features/merges/merge_program.h"
+#include "control/features/merges/merge_store.h"
+
+namespace helium::merges {
+namespace {
+
+constexpr int kBaseAttempts = 5;  // for a merge that other merges overtake without changing its base
+
+Result<bool> query_target(jobs::Job& job, const MergeRequest& request) {
+  HELIUM_ASSIGN(const PrimaryConnection target,
+                connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
+  HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target.connection, /*waits=*/true));
+  return log.xids.contains(request.id);
+}
+
+// Any merge into the target can change the base. This checks that none has, and returns the fields of the job that make
+// it stop if yet another merge comes first.
+Result<json> check_base(jobs::Job& job, state::Cluster& cluster, const MergeRequest& request,
+                        const jobs::Connection& target) {
+  if (request.kind != RequestKind::kMerge) return json::object();
+  const Plan& plan = *request.plan;
+  HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target));
+  HELIUM_ASSIGN(const jobs::State source, lease_source(cluster, plan));
+  HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
+  if (now.timeline != plan.target_timeline) return fail(target_was_replaced(request));
+  HELIUM_ASSIGN(const MergeBase base,
+                choose_merge_base(job, {source, plan.in_source}, live_head(now, log.request_ids()), target.login,
+                                  request.choices));
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, request.tenant));
+  if (lineage_of(*tenant, base.state) == lineage_of(*tenant, plan.base))
+    return json{{"expected_previous", log.last_request_id}};
+  return fail(kObjectConflict, "the merge base has changed, because another merge into the target came first",
+              "Update the merge request, and review it again.");
+}
+
+}  // namespace
+
+Status apply_request(jobs::Job& job, MergeRequest request) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  const int64_t run = request.run;
+  hit_failpoint(Failpoint::kMergeDiesAt, "before merge");
+  HELIUM_TRY(provide_diff(job, request, *request.plan));
+  job.set_progress({"start", "connecting to the target"});
+  HELIUM_ASSIGN(const PrimaryConnection target,
+                connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
+  HELIUM_ASSIGN(json expected, check_base(job, *cluster, request, target.connection));
+  HELIUM_ASSIGN(MergeRun merge,
+                MergeRun::prepare(job, request, target.connection, MergeRun::Mode::kCommit, request.is_approved()));
+  HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) -> Status {
+    HELIUM_ASSIGN(const state::TimelineConfig* branch,
+                  find_listed_branch(*cluster, stored.tenant, stored.target_branch_id));
+    HELIUM_TRY(record_merge_start(stored, run, *branch));
+    stored.plan->diff_id = request.plan->diff_id;
+    return {};
+  }));
+  hit_failpoint(Failpoint::kMergeDiesAt, "before program");
+  HELIUM_ASSIGN(json result, merge.run(expected));
+  for (int attempt = 1; attempt < kBaseAttempts && result.value("/problems/0/kind"_json_pointer, "") == "base_changed";
+       ++attempt) {
+    const Result<json> checked = check_base(job, *cluster, request, target.connection);
+    if (!checked) break;
+    HELIUM_ASSIGN(result, merge.run(*checked));
+  }
+  hit_failpoint(Failpoint::kMergeDiesAt, "after commit");
+  HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
+    return record_merge_result(stored, run, result, job.id(), state::unix_millis());
+  }));
+  hit_failpoint(Failpoint::kMergeDiesAt, "after merge");
+  return {};
+}
+
+Status verify_request(jobs::Job& job, const MergeRequest& request) {
+  job.set_progress({"verify", "checking whether the interrupted merge has committed"});
+  const Result<bool> has_committed = query_target(job, request);
+  hit_failpoint(Failpoint::kMergeDiesAt, "after verification");
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  if (!has_committed) {
+    HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, request.tenant));
+    // An error that stays, such as a dropped database, ends the attempts only if a user has closed the request.
+    const bool is_hopeless =
+        is_branch_gone(*tenant, request.target_branch_id) ||
+        (request.wants_close && control::is_public(has_committed.error()) && !is_retryable(has_committed.error()));
+    if (!is_hopeless) return fail(has_committed.error());
+  }
+  const std::optional<bool> outcome = has_committed ? std::optional(*has_committed) : std::nullopt;
+  HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
+    return record_verification(stored, request.run, outcome, state::unix_millis());
+  }));
+  return {};
+}
+
+}  // namespace helium::merges

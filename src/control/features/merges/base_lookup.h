@@ -1,0 +1,27 @@
+// Chooses the merge base of two states, for merge requests and for the diff of one branch. The functions block, and
+// `login` must name the database.
+#pragma once
+
+#include "control/features/jobs/computes.h"
+#include "control/features/merges/merge_base.h"
+#include "control/features/merges/merge_request.h"
+
+namespace helium::merges {
+
+// Returns a head for a state, which must have a lease. It reads the state's helium.merges only if control.db knows of a
+// merge in that database, so a project without merges costs nothing.
+Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Login& login);
+
+// Returns a base with a lease. If `choices` accept kUnclearBase, it takes the newest one that is stored where it would
+// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, or if their base is no
+// longer stored.
+Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
+                                    const Choices& choices);
+
+// Returns a merge's target with all its WAL. `now` is its last commit, which can be earlier than the fork of a child.
+// The base would then move with the target's next commit.
+inline Head live_head(const jobs::State& now, std::set<std::string> contained) {
+  return {{now.tenant, now.timeline, Lsn::max()}, std::move(contained)};
+}
+
+}  // namespace helium::merges

@@ -1,0 +1,275 @@
+#include "control/features/merges/merge_base.h"
+
+#include <algorithm>
+#include <deque>
+#include <list>
+#include <map>
+#include <ranges>
+#include <tuple>
+
+namespace helium::merges {
+namespace {
+
+// A promotion gives timelines other ancestors, so only the deleted part of a stored lineage is taken as it is.
+Lineage current_lineage(const state::TenantConfig& tenant, const Lineage& stored) {
+  Lineage lineage;
+  for (const jobs::State& each : stored) {
+    if (tenant.find_timeline(each.timeline) != nullptr) {
+      std::ranges::copy(lineage_of(tenant, each), std::back_inserter(lineage));
+      break;
+    }
+    lineage.push_back(each);
+  }
+  return lineage;
+}
+
+const state::TimelineConfig* find_snapshot(const state::TenantConfig& tenant, const MergeRecord& record) {
+  const state::TimelineConfig* snapshot = tenant.find_timeline(record.snapshot);
+  return snapshot != nullptr && !snapshot->branch.is_purging ? snapshot : nullptr;
+}
+
+bool lineage_has(const Lineage& lineage, const jobs::State& state) {
+  return std::ranges::any_of(
+      lineage, [&](const jobs::State& each) { return each.timeline == state.timeline && each.lsn >= state.lsn; });
+}
+
+using RecordsById = std::map<std::string, MergeRecord>;
+
+// All ancestors of one state.
+class Ancestry {
+ public:
+  // The state itself, or one that was merged into an ancestor of it.
+  struct Tip {
+    Lineage lineage;
+    const std::set<std::string>* contained = nullptr;
+    const MergeRecord* record = nullptr;
+    const Identities* identities = nullptr;  // from this state to `next`
+    const Tip* next = nullptr;               // on the way to the state itself
+
+    Identities identities_to_head() const {
+      return next ? compose(*identities, next->identities_to_head()) : Identities();
+    }
+  };
+  struct Reach {
+    Lsn lsn;
+    const Tip* tip = nullptr;
+  };
+
+  // `records` and `contained` must outlive this object.
+  Ancestry(const RecordsById& records, const Lineage& lineage, const std::set<std::string>& contained) {
+    add({lineage, &contained});
+    for (size_t done = 0; done < tips_.size();) {
+      for (; done < tips_.size(); ++done) {
+        for (const std::string& id : *tips_[done].contained)
+          if (const auto found = records.find(id); found != records.end())
+            add_merged(found->second, found->second.to_target, tips_[done]);
+      }
+      for (const auto& [id, record] : records)
+        if (!record.origin.empty() && has(record.origin[0]))
+          add_merged(record, record.to_origin, *reach_.at(record.origin[0].timeline).tip);
+    }
+  }
+  Ancestry(const Ancestry&) = delete;
+
+  bool has(const jobs::State& state) const {
+    return reach_.contains(state.timeline) && reach_.at(state.timeline).lsn >= state.lsn;
+  }
+  bool has(const MergeRecord& record) const { return merges_.contains(&record); }
+  const std::map<TimelineId, Reach>& reach() const { return reach_; }  // the last ancestor on each timeline
+
+ private:
+  void add_merged(const MergeRecord& record, const Identities& identities, const Tip& next) {
+    if (merges_.insert(&record).second) add({record.merged, &record.contained, &record, &identities, &next});
+  }
+  void add(Tip tip) {
+    const Tip& added = tips_.emplace_back(std::move(tip));
+    for (const jobs::State& each : added.lineage)
+      if (!has(each)) reach_[each.timeline] = {each.lsn, &added};
+  }
+
+  std::deque<Tip> tips_;
+  std::set<const MergeRecord*> merges_;
+  std::map<TimelineId, Reach> reach_;
+};
+
+// Returns the last state of a timeline that both sides descend from.
+MergeBase common_state(const TimelineId& timeline, const Ancestry::Reach& a, const Ancestry::Reach& b) {
+  const Ancestry::Tip& earlier = a.lsn < b.lsn || (a.lsn == b.lsn && a.tip->record) ? *a.tip : *b.tip;
+  MergeBase base;
+  base.lineage.assign(std::ranges::find(earlier.lineage, timeline, &jobs::State::timeline), earlier.lineage.end());
+  base.state = base.lineage[0];
+  // A row that both have was written before they parted.
+  std::ranges::set_intersection(*a.tip->contained, *b.tip->contained,
+                                std::inserter(base.contained, base.contained.end()));
+  if (earlier.record) base.request_id = earlier.record->request_id;
+  return base;
+}
+
+// A timeline retains its start, so this names the state by one that starts there, if there is one.
+jobs::State retained_name(const state::TenantConfig& tenant, const jobs::State& state, const TimelineId& preferred) {
+  const auto starts_there = [&](const state::TimelineConfig& each) {
+    return each.start_lsn == state.lsn && !each.creation && !each.branch.deleted &&
+           lineage_of(tenant, {tenant.id, each.id, each.start_lsn})[0] == state;
+  };
+  const state::TimelineConfig* found = tenant.find_timeline(preferred);
+  if (found != nullptr && starts_there(*found)) return {tenant.id, preferred, state.lsn};
+  const auto any = std::ranges::find_if(tenant.timelines, starts_there);
+  return any == tenant.timelines.end() ? state : jobs::State{tenant.id, any->id, state.lsn};
+}
+
+// Returns a merge that only `own` has, and that took a part of a source of which `other` has something that `own`
+// lacks.
+std::string find_overlapping_merge(const RecordsById& records, const Ancestry& own, const Ancestry& other) {
+  std::map<TimelineId, Lsn> seen;  // by `other`, completely or in part
+  for (const auto& [timeline, reach] : other.reach()) seen[timeline] = reach.lsn;
+  for (const auto& [id, record] : records) {
+    if (record.origin.empty() || !other.has(record) || own.has(record)) continue;
+    const Ancestry origin(records, record.origin, record.in_origin);
+    for (const auto& [timeline, reach] : origin.reach()) seen[timeline] = std::max(seen[timeline], reach.lsn);
+  }
+  for (const auto& [id, record] : records) {
+    if (record.origin.empty() || !own.has(record) || other.has(record)) continue;
+    const Ancestry origin(records, record.origin, record.in_origin);
+    for (const auto& [timeline, reach] : origin.reach()) {
+      if (seen.contains(timeline) && !own.has({record.origin[0].tenant, timeline, std::min(reach.lsn, seen[timeline])}))
+        return id;
+    }
+  }
+  return "";
+}
+
+// Returns true if a branch or another merge has a part of the history that this merge brought to its target.
+bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
+                           const MergeRecord& record) {
+  const Lineage of_target = lineage_of(tenant, {tenant.id, record.target_timeline, Lsn::max()});
+  return std::ranges::any_of(record.origin.empty() ? record.merged : record.origin, [&](const jobs::State& each) {
+    if (lineage_has(of_target, each)) return false;
+    const auto has_timeline = [&](const MergeRecord& other) {
+      return other.target_branch_id != record.target_branch_id &&
+             std::ranges::count(other.origin.empty() ? other.merged : other.origin, each.timeline,
+                                &jobs::State::timeline) > 0;
+    };
+    const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);
+    return (timeline != nullptr && !timeline->branch.is_purging) || std::ranges::any_of(records, has_timeline);
+  });
+}
+
+}  // namespace
+
+void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head) {
+  const Lineage lineage = lineage_of(tenant, head.state);
+  for (const MergeRecord& each : records) {
+    const jobs::State before_commit{tenant.id, each.target_timeline, Lsn(each.target_lsn.bytes() + 1)};
+    if (head.contained.contains(each.request_id) && !lineage_has(lineage, lineage_of(tenant, before_commit)[0]))
+      head.contained.erase(each.request_id);
+  }
+}
+
+Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
+  Lineage lineage;
+  for (const state::TimelineConfig* timeline = tenant.find_timeline(state.timeline); timeline != nullptr;
+       timeline = timeline->ancestor_id ? tenant.find_timeline(*timeline->ancestor_id) : nullptr) {
+    if (state.lsn > timeline->start_lsn || !timeline->ancestor_id)
+      lineage.push_back({tenant.id, timeline->id, state.lsn});
+    state.lsn = std::min(state.lsn, timeline->start_lsn);
+  }
+  if (lineage.empty()) lineage.push_back(state);
+  return lineage;
+}
+
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored, Head source,
+                            Head target) {
+  for (Head* head : {&source, &target}) remove_forged_rows(tenant, stored, *head);
+  RecordsById records;
+  for (MergeRecord record : stored) {
+    const state::TimelineConfig* snapshot = find_snapshot(tenant, record);
+    record.merged = snapshot != nullptr ? lineage_of(tenant, {tenant.id, snapshot->id, snapshot->start_lsn})
+                                        : current_lineage(tenant, record.merged);
+    record.origin = current_lineage(tenant, record.origin);
+    records.emplace(std::string(record.request_id), std::move(record));
+  }
+  const Lineage source_lineage = lineage_of(tenant, source.state), target_lineage = lineage_of(tenant, target.state);
+  const Ancestry of_source(records, source_lineage, source.contained),
+      of_target(records, target_lineage, target.contained);
+
+  MergeBases bases;
+  bases.fork.state = jobs::find_fork(tenant, source.state, target.state).value();
+  bases.fork.lineage = lineage_of(tenant, bases.fork.state);
+  bases.fork.is_in_source = bases.fork.is_in_target = true;
+  std::ranges::set_intersection(source.contained, target.contained,
+                                std::inserter(bases.fork.contained, bases.fork.contained.end()));
+  struct Candidate {
+    Candidate(const RecordsById& records, MergeBase found)
+        : base(std::move(found)), ancestry(records, base.lineage, base.contained) {}
+    MergeBase base;
+    Ancestry ancestry;
+  };
+  // The fork comes first, because it usually descends from most of the others.
+  std::list<Candidate> lowest;
+  lowest.emplace_back(records, bases.fork);
+  for (const auto& [timeline, in_source] : of_source.reach()) {
+    if (!of_target.reach().contains(timeline)) continue;
+    const Ancestry::Reach& in_target = of_target.reach().at(timeline);
+    const jobs::State state{tenant.id, timeline, std::min(in_source.lsn, in_target.lsn)};
+    if (std::ranges::any_of(lowest, [&](const Candidate& each) { return each.ancestry.has(state); })) continue;
+    Candidate& added = lowest.emplace_back(records, common_state(timeline, in_source, in_target));
+    lowest.remove_if(
+        [&](const Candidate& each) { return &each != &added && added.ancestry.has(each.base.lineage[0]); });
+    MergeBase& base = added.base;
+    base.state =
+        retained_name(tenant, state, base.request_id.empty() ? TimelineId() : records[base.request_id].snapshot);
+    for (const auto& [id, record] : records)
+      if (!record.origin.empty() && record.merged[0] == state) base.partial_effects = record.partial_effects;
+    base.is_in_source = lineage_has(source_lineage, state);
+    base.is_in_target = lineage_has(target_lineage, state);
+    if (!base.is_in_source) base.to_source = in_source.tip->identities_to_head();
+    if (!base.is_in_target) base.to_target = in_target.tip->identities_to_head();
+  }
+  for (const Candidate& each : lowest) bases.lowest.push_back(each.base);
+  std::ranges::sort(bases.lowest, std::greater(), [](const MergeBase& base) { return base.state.lsn; });
+  bases.overlapping_request_id = find_overlapping_merge(records, of_target, of_source);
+  if (bases.overlapping_request_id.empty())
+    bases.overlapping_request_id = find_overlapping_merge(records, of_source, of_target);
+  return bases;
+}
+
+bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id) {
+  return std::ranges::none_of(tenant.timelines, [&](const state::TimelineConfig& each) {
+    return each.branch.id == branch_id && !each.branch.is_purging;
+  });
+}
+
+Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRecord> records) {
+  std::ranges::sort(records, {}, &MergeRecord::merged_at);
+  // A record matters while its history can reach the target by another way, or if it passes on one that matters.
+  std::map<std::string, const MergeRecord*> matters;
+  for (const MergeRecord& each : records) {
+    const auto is_passed_on = [&](const std::string& id) {
+      return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id &&
+             matters[id]->source_branch_id != each.target_branch_id;
+    };
+    if (!is_branch_gone(tenant, each.source_branch_id) || shares_merged_history(tenant, records, each) ||
+        std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))
+      matters[each.request_id] = &each;
+  }
+  std::map<std::tuple<std::string, std::string, std::string>, size_t> counts;
+  std::set<std::string> passed_on;
+  Retention retention;
+  for (const MergeRecord& each : records | std::views::reverse) {
+    const size_t position = counts[{each.source_branch_id, each.target_branch_id, each.database}]++;
+    const state::TimelineConfig* timeline = tenant.find_timeline(each.target_timeline);
+    const bool is_contained = !is_branch_gone(tenant, each.target_branch_id) || passed_on.contains(each.request_id) ||
+                              (timeline != nullptr && !timeline->branch.is_purging);
+    if (position >= kRecordsPerPair || !is_contained || !matters.contains(each.request_id)) {
+      retention.obsolete_records.push_back(each.request_id);
+      continue;
+    }
+    passed_on.insert(each.contained.begin(), each.contained.end());
+    passed_on.insert(each.in_origin.begin(), each.in_origin.end());
+    if (position < kSnapshotsPerPair && !is_branch_gone(tenant, each.source_branch_id))
+      retention.snapshots.insert(each.snapshot);
+  }
+  return retention;
+}
+
+}  // namespace helium::merges

@@ -1,0 +1,96 @@
+// Finds the merge base of two states, and decides which records and snapshots of merges must stay. Does no I/O.
+//
+// The states of a project form a graph, as the commits of Git do. A state descends from the earlier states of its
+// timeline and of that timeline's ancestors, and from each state that was merged into it. The merge base is the lowest
+// common ancestor. A merge that takes only a part of its source merges a state of its own: the base with that part. The
+// source descends from that state too, so the next merge offers only the rest.
+//
+// Each merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record says which
+// state was merged. The row says that a state contains the merge, so a restore of a branch also restores its base.
+// Tenants can write rows, but a row has no effect unless it has a record, and its state descends from the merge's
+// target.
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "control/features/jobs/states.h"
+#include "control/features/merges/identities.h"
+#include "common/base/text/fields.h"
+
+namespace helium::merges {
+
+// For each direction between two branches and each database, this many of the newest merges keep their snapshot and
+// their record. A restore of the target makes an older merge the newest one again.
+inline constexpr size_t kSnapshotsPerPair = 3, kRecordsPerPair = 100;
+
+// A state, followed by the last state that it has of each ancestor of its timeline. A timeline that adds nothing to its
+// ancestor is left out, so equal states have equal lineages.
+using Lineage = std::vector<jobs::State>;
+Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state);
+
+struct MergeRecord {
+  std::string request_id{};
+  std::string source_branch_id{}, target_branch_id{}, database{};
+  TimelineId target_timeline{};
+  Lsn target_lsn{};  // The merge committed after this. A state that has parted from the target earlier cannot contain
+                     // it.
+  state::UnixMillis merged_at = 0;
+
+  Lineage merged{};                   // It is stored, because the timelines may be deleted.
+  TimelineId snapshot{};              // The hidden snapshot of that state. It may no longer exist.
+  std::set<std::string> contained{};  // The merges that the state has rows for.
+  Identities to_target{};
+  // These are set if the merge took only a part of its source, which is `origin`.
+  Lineage origin{};
+  std::set<std::string> in_origin{};  // as `contained`
+  Identities to_origin{};
+  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
+};
+HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
+                       (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
+                       (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
+                       to_origin)
+
+struct Head {
+  jobs::State state;
+  std::set<std::string> contained;  // The request ids in its helium.merges.
+};
+
+// Removes the merges that the head's state cannot contain.
+void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head);
+
+struct MergeBase {
+  jobs::State state{};  // Its timeline may no longer exist.
+  Lineage lineage{};
+  std::set<std::string> contained{};
+  std::string request_id{};                         // The merge that has taken this state. It is empty for the fork.
+  bool is_in_source = false, is_in_target = false;  // The state is an earlier one of that side's own timelines.
+  Identities to_source{}, to_target{};
+  nlohmann::json partial_effects = nlohmann::json::array();
+};
+
+struct MergeBases {
+  std::vector<MergeBase> lowest;  // None descends from another. The one with the highest LSN is the first.
+  MergeBase fork;
+  // A merge that took only a part of a branch, while the other side has an overlapping part by another way. No state
+  // then has exactly what both sides share. It is empty if there is none.
+  std::string overlapping_request_id;
+};
+
+// `records` are those of one database. The two states must have a fork.
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head source,
+                            Head target);
+
+// Returns true if the branch no longer exists, or can no longer be recovered.
+bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id);
+
+struct Retention {
+  std::set<TimelineId> snapshots;             // The snapshots that a future merge may need as its base.
+  std::vector<std::string> obsolete_records;  // The request ids of the records that can be deleted.
+};
+Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRecord> records);
+
+}  // namespace helium::merges

@@ -1,0 +1,145 @@
+#include "control/features/merges/merge_base.h"
+
+#include <gtest/gtest.h>
+
+namespace helium::merges {
+namespace {
+
+using Ids = std::set<std::string>;
+
+class MergeGraph : public testing::Test {
+ protected:
+  jobs::State at(TimelineId timeline, uint64_t lsn) const { return {tenant_.id, timeline, Lsn(lsn)}; }
+  TimelineId add(std::optional<TimelineId> ancestor, uint64_t lsn) {
+    const TimelineId id{{static_cast<uint8_t>(tenant_.timelines.size() + 1)}};
+    tenant_.timelines.push_back({.id = id, .ancestor_id = ancestor, .start_lsn = Lsn(lsn)});
+    tenant_.timelines.back().branch.id = to_string(id);
+    return id;
+  }
+  // `contained` are the merges that the source has at that LSN.
+  MergeRecord& merge(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target, Ids contained = {}) {
+    const TimelineId snapshot = add(source, lsn);
+    return records_.emplace_back(id, to_string(source), to_string(target), "db", target, Lsn(120),
+                                 std::ssize(records_) + 1, lineage_of(tenant_, at(source, lsn)), snapshot,
+                                 std::move(contained));
+  }
+  // The merged state is a copy of main at LSN 100, on which a part of the source's changes ends at LSN 110.
+  void merge_part(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target) {
+    MergeRecord& record = merge(id, add(main_, 100), 110, target);
+    record.source_branch_id = to_string(source);
+    record.origin = lineage_of(tenant_, at(source, lsn));
+  }
+  MergeBases bases(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
+    return find_merge_bases(tenant_, records_, {at(source, 1000), in_source}, {at(target, 1000), in_target});
+  }
+  // Returns "REQUEST@LSN" for each lowest common ancestor of the newest states of the two timelines.
+  std::string base(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
+    std::string text;
+    for (const MergeBase& each : bases(source, in_source, target, in_target).lowest)
+      text += (text.empty() ? "" : " ") + each.request_id + "@" + std::to_string(each.state.lsn.bytes());
+    return text;
+  }
+
+  state::TenantConfig tenant_;
+  std::vector<MergeRecord> records_;
+  const TimelineId main_ = add(std::nullopt, 1), dev_ = add(main_, 100);
+};
+
+TEST_F(MergeGraph, TheLatestMergeInEitherDirectionIsTheBase) {
+  EXPECT_EQ(base(dev_, {}, main_, {}), "@100");
+  merge("a", dev_, 200, main_);
+  EXPECT_EQ(base(dev_, {}, main_, {"a"}), "a@200");
+  EXPECT_EQ(base(main_, {"a"}, dev_, {}), "a@200");
+  merge("b", main_, 150, dev_, {"a"});
+  EXPECT_EQ(base(dev_, {"b"}, main_, {"a"}), "b@150");
+  merge("c", dev_, 300, main_, {"b"});
+  EXPECT_EQ(base(main_, {"a", "c"}, dev_, {"b"}), "c@300");
+}
+
+TEST_F(MergeGraph, AChangeThatArrivedThroughAThirdBranchIsInTheBase) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging).to_target = {{"dev", "staging"}};
+  merge("b", staging, 300, main_, {"a"}).to_target = {{"staging", "main"}};
+  EXPECT_EQ(base(dev_, {}, main_, {"b"}), "a@200");
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"dev", "main"}}));
+}
+
+TEST_F(MergeGraph, MergesThatCrossLeaveTwoBases) {
+  merge("a", dev_, 200, main_);
+  merge("b", main_, 150, dev_);
+  EXPECT_EQ(base(dev_, {"b"}, main_, {"a"}), "a@200 b@150");
+}
+
+TEST_F(MergeGraph, APartOfABranchIsAStateOfItsOwn) {
+  merge_part("a", dev_, 200, main_);
+  EXPECT_EQ(base(dev_, {}, main_, {"a"}), "a@110");
+  EXPECT_EQ(bases(dev_, {}, main_, {"a"}).overlapping_request_id, "");
+
+  const TimelineId staging = add(main_, 100);
+  merge_part("b", dev_, 200, staging);
+  EXPECT_EQ(bases(staging, {"b"}, main_, {"a"}).overlapping_request_id, "a");
+}
+
+TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatWasMergedIntoThatBranch) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge_part("b", staging, 300, main_);
+  records_.back().in_origin = {"a"};
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).overlapping_request_id, "b");
+}
+
+TEST_F(MergeGraph, ARestoreOfTheTargetRestoresTheBase) {
+  merge("a", dev_, 200, main_);
+  merge("b", dev_, 300, main_);
+  EXPECT_EQ(base(dev_, {}, add(main_, 250), {"a"}), "a@200");
+}
+
+TEST_F(MergeGraph, ARestoredSourceOrItsChildSharesOnlyAPartOfTheMergedHistory) {
+  merge("a", dev_, 200, main_);
+  EXPECT_EQ(base(add(dev_, 160), {}, main_, {"a"}), "@160");
+}
+
+TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
+  merge("a", dev_, 200, main_);
+  merge("b", main_, 300, dev_, {"a"});
+  EXPECT_EQ(base(add(main_, 400), {"a"}, main_, {"a"}), "@400");
+}
+
+TEST_F(MergeGraph, ARowWithoutARecordHasNoEffect) { EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100"); }
+
+TEST_F(MergeGraph, ARowHasNoEffectInAStateThatDoesNotDescendFromTheTargetOfItsMerge) {
+  merge("a", add(main_, 100), 200, main_);
+  merge("b", records_[0].merged[0].timeline, 300, main_);
+  EXPECT_EQ(base(add(dev_, 500), {"a"}, dev_, {"b"}), "@500");
+  EXPECT_EQ(base(add(main_, 120), {"a"}, main_, {"b"}), "@120");
+}
+
+TEST_F(MergeGraph, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
+  for (uint64_t i = 0; i <= kSnapshotsPerPair; ++i) merge(std::to_string(i), dev_, 200 + i, main_);
+  const Retention retention = plan_retention(tenant_, records_);
+  EXPECT_EQ(retention.snapshots.size(), kSnapshotsPerPair);
+  EXPECT_FALSE(retention.snapshots.contains(records_.front().snapshot));
+  EXPECT_TRUE(retention.obsolete_records.empty());
+
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_TRUE(plan_retention(tenant_, records_).snapshots.empty());
+  EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), records_.size());
+}
+
+TEST_F(MergeGraph, NothingStaysOfADeletedBranchThatWasMergedWithItsParentInBothDirections) {
+  merge("a", main_, 150, dev_);
+  merge("b", dev_, 300, main_, {"a"});
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), 2);
+}
+
+TEST_F(MergeGraph, TheRecordOfADeletedBranchStaysWhileItsChangesCanArriveAgain) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge("b", dev_, 200, main_);
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
+}
+
+}  // namespace
+}  // namespace helium::merges

@@ -1,0 +1,92 @@
+#include "control/features/people/sso.h"
+
+#include <algorithm>
+
+#include "common/base/text/fields.h"
+#include "control/core/catalog/password_encryption.h"
+#include "control/features/people/invitations.h"
+#include "control/features/people/records.h"
+#include "control/features/people/session_records.h"
+#include "common/state/error_codes.h"
+
+namespace helium::people {
+
+namespace {
+
+constexpr const char* kSsoKind = "sso";  // Also the id of the one document.
+
+std::string text_claim(const nlohmann::json& claims, const char* name) {
+  return claims.contains(name) && claims[name].is_string() ? claims[name].get<std::string>() : "";
+}
+
+}  // namespace
+
+Result<SsoSettings> load_sso_settings(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(SsoSettings settings, control::load_document<SsoSettings>(cluster, kSsoKind, kSsoKind));
+  if (settings.client_secret.empty()) return settings;
+  HELIUM_ASSIGN(settings.client_secret, control::decrypt_password(cluster, {}, kSsoKind, settings.client_secret));
+  return settings;
+}
+
+Status store_sso_settings(const state::Cluster& cluster, SsoSettings settings) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  if (!settings.client_secret.empty()) {
+    HELIUM_ASSIGN(settings.client_secret, control::encrypt_password(cluster, {}, kSsoKind, settings.client_secret));
+  }
+  HELIUM_ASSIGN(const SsoSettings old, control::load_document<SsoSettings>(cluster, kSsoKind, kSsoKind));
+  std::vector<state::Document> changes{{kSsoKind, kSsoKind, "", json_text(settings)}};
+  if (old.issuer == settings.issuer && nlohmann::json(old.mappings) == nlohmann::json(settings.mappings))
+    return cluster.state().put(changes);
+  HELIUM_ASSIGN(std::vector<User> users, list_users(cluster));
+  for (User& user : users) {
+    if (!user.is_sso()) continue;
+    user.sso_roles.clear();
+    changes.push_back(user_document(user));
+    HELIUM_ASSIGN(const std::vector<state::Document> removals, session_removals(cluster, user.id));
+    changes.insert(changes.end(), removals.begin(), removals.end());
+  }
+  return cluster.state().put(changes);
+}
+
+RolesByOrganization roles_of_groups(const SsoSettings& settings, const nlohmann::json& claims) {
+  const nlohmann::json groups = claims.value(settings.groups_claim, nlohmann::json::array());
+  RolesByOrganization roles;
+  for (const GroupMapping& mapping : settings.mappings) {
+    if (mapping.group != "*" && std::ranges::count(groups, nlohmann::json(mapping.group)) == 0) continue;
+    roles[mapping.organization] = std::max(roles[mapping.organization], mapping.role);
+  }
+  return roles;
+}
+
+Result<User> admit_sso_user(const state::Cluster& cluster, const nlohmann::json& claims) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const SsoSettings settings, load_sso_settings(cluster));
+  const std::string issuer = text_claim(claims, "iss"), subject = text_claim(claims, "sub");
+  if (issuer != settings.issuer) return fail(kUnauthenticated, "single sign-on was reconfigured", "Try again.");
+  HELIUM_ASSIGN(const std::vector<User> users, list_users(cluster));
+  const auto known =
+      std::ranges::find_if(users, [&](const User& each) { return each.issuer == issuer && each.subject == subject; });
+  User user = known != users.end() ? *known : new_user("", "");
+  user.issuer = issuer;
+  user.subject = subject;
+  // Some providers send the flag as a string, and some never send it. An address that is known to be unverified is not
+  // stored, because its owner could be mistaken for the person who really has it.
+  const nlohmann::json verified = claims.value("email_verified", nlohmann::json());
+  const bool is_verified = verified == true || verified == "true";
+  user.email = is_verified || verified.is_null() ? normalize_email(text_claim(claims, "email")).value_or("") : "";
+  user.name = (text_claim(claims, "name").empty() ? subject : text_claim(claims, "name")).substr(0, 200);
+  user.sso_roles = roles_of_groups(settings, claims);
+  std::vector<state::Document> changes;
+  HELIUM_ASSIGN(const std::vector<Invitation> invitations, list_invitations(cluster));
+  for (const Invitation& invitation : invitations) {
+    if (invitation.email == user.email && is_verified) changes.push_back(apply_invitation(invitation, user));
+  }
+  const bool has_role = user.is_operator || !user.roles.empty() || !user.sso_roles.empty();
+  // A known user without a role is stored too, so that the user's keys and sessions lose the old roles.
+  changes.push_back(user_document(user));
+  if (has_role || known != users.end()) HELIUM_TRY(cluster.state().put(changes));
+  if (has_role) return user;
+  return fail(kPermissionDenied, "your account has no role on this server", "Ask an admin for an invitation.");
+}
+
+}  // namespace helium::people

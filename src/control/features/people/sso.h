@@ -1,0 +1,46 @@
+// Stores the settings of single sign-on, and turns the claims of a verified ID token into a user.
+#pragma once
+
+#include "control/features/people/oidc.h"
+#include "control/features/people/sessions.h"
+#include "control/features/people/users.h"
+#include "common/base/text/fields.h"
+
+namespace helium::people {
+
+// The API keys of a single sign-on user stop working this long after the user's last sign-in, because Helium learns of
+// changes at the provider only then.
+inline constexpr int kSsoKeyDays = 30;
+
+struct GroupMapping {
+  std::string group;  // "*" matches everyone whom the provider signs in.
+  std::string organization;
+  Role role = Role::kViewer;
+};
+
+struct SsoSettings {
+  std::string issuer;  // Empty if single sign-on is off.
+  std::string client_id;
+  std::string client_secret;  // It is stored encrypted, like the passwords of roles.
+  std::string label = "single sign-on", scopes = "openid email profile", groups_claim = "groups";
+  std::vector<GroupMapping> mappings;
+
+  OidcClient client(const std::string& console_url) const {
+    return {issuer, client_id, client_secret, scopes, console_url + "/sign-in/sso"};
+  }
+};
+HELIUM_FIELDS(GroupMapping, group, organization, role)
+HELIUM_FIELDS(SsoSettings, issuer, client_id, client_secret, label, scopes, groups_claim, mappings)
+
+Result<SsoSettings> load_sso_settings(const state::Cluster& cluster);
+// Takes the cluster lock. If the issuer or the mappings change, all users lose the roles that their groups gave, until
+// they sign in again.
+Status store_sso_settings(const state::Cluster& cluster, SsoSettings settings);
+
+// Returns the highest role that the groups in `claims` give in each organization. Does no I/O.
+RolesByOrganization roles_of_groups(const SsoSettings& settings, const nlohmann::json& claims);
+// Updates or creates the user with this issuer and subject, and accepts the invitations to the user's address if the
+// provider has verified it. Takes the cluster lock. Errors: kPermissionDenied if the user has no role anywhere.
+Result<User> admit_sso_user(const state::Cluster& cluster, const nlohmann::json& claims);
+
+}  // namespace helium::people

@@ -1,0 +1,220 @@
+#include "control/features/people/users.h"
+
+#include <algorithm>
+
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "control/core/api_keys.h"
+#include "control/core/operations/operation_store.h"
+#include "control/core/public_error.h"
+#include "control/features/people/records.h"
+#include "control/features/people/session_records.h"
+#include "common/state/names.h"
+
+namespace helium::people {
+
+HELIUM_FIELDS(User, id, email, name, password_hash, issuer, subject, is_operator, roles, sso_roles, created_at,
+              signed_in_at)
+HELIUM_FIELDS(Organization, id, name, created_at)
+
+namespace {
+
+constexpr const char* kUserKind = "user";
+constexpr const char* kOrganizationKind = "organization";
+
+nlohmann::json settings_of(const state::Project& project) {
+  const nlohmann::json settings = try_parse_json(project.settings);
+  return settings.is_object() ? settings : nlohmann::json::object();
+}
+
+Status revoke_keys(const state::Cluster& cluster, const std::function<bool(const control::ApiKey&)>& must_end) {
+  HELIUM_ASSIGN(const std::vector<control::ApiKey> keys, control::list_api_keys(cluster));
+  for (const control::ApiKey& key : keys) {
+    if (!must_end(key)) continue;
+    const Result<control::ApiKey> revoked = control::revoke_api_key(cluster, std::to_string(key.id));
+    // The key may have ended with its source.
+    if (!revoked && revoked.error().code != kObjectNotFound) return fail(revoked.error());
+  }
+  return {};
+}
+
+}  // namespace
+
+std::string role_name(Role role) {
+  return role == Role::kAdmin ? "admin" : role == Role::kMember ? "member" : "viewer";
+}
+
+Result<Role> parse_role(std::string_view name) {
+  for (const Role role : {Role::kViewer, Role::kMember, Role::kAdmin}) {
+    if (name == role_name(role)) return role;
+  }
+  return fail(kInvalidRequest, "the role must be viewer, member or admin");
+}
+
+std::optional<Role> User::membership_in(const std::string& organization) const {
+  std::optional<Role> highest;
+  for (const RolesByOrganization* each : {&roles, &sso_roles}) {
+    if (each->contains(organization)) highest = std::max(highest.value_or(Role::kViewer), each->at(organization));
+  }
+  return highest;
+}
+
+Result<std::string> normalize_email(std::string email) {
+  const auto is_printable = [](char c) { return c > ' ' && c < 0x7f; };
+  if (email.size() > 254 || std::ranges::count(email, '@') != 1 || email.starts_with('@') || email.ends_with('@') ||
+      !std::ranges::all_of(email, is_printable))
+    return fail(kInvalidRequest, "the email address must have the form name@example.com");
+  for (char& c : email) c = static_cast<char>(std::tolower(c));
+  return email;
+}
+
+User new_user(std::string email, std::string name) {
+  return {.id = control::uuid_from_seed(random_secret()),
+          .email = std::move(email),
+          .name = std::move(name),
+          .created_at = state::unix_millis()};
+}
+
+state::Document user_document(const User& user) { return {kUserKind, user.id, "", json_text(user)}; }
+
+bool has_users(const state::Cluster& cluster) {
+  const Result<std::vector<state::Document>> newest = cluster.state().list(kUserKind, "", 1);
+  return newest && !newest->empty();
+}
+
+Result<std::vector<User>> list_users(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const auto stored, load_all<User>(cluster, kUserKind));
+  std::vector<User> users;
+  for (const auto& [id, user] : stored) users.push_back(user);
+  std::ranges::sort(users, {}, &User::label);
+  return users;
+}
+
+Result<User> load_user(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(User user, control::load_document<User>(cluster, kUserKind, id));
+  if (user.id.empty()) return fail(kObjectNotFound, "user not found");
+  return user;
+}
+
+Result<std::optional<User>> find_password_user(const state::Cluster& cluster, const std::string& email) {
+  HELIUM_ASSIGN(const std::vector<User> users, list_users(cluster));
+  for (const User& user : users) {
+    if (!user.is_sso() && !email.empty() && user.email == email) return user;
+  }
+  return std::nullopt;
+}
+
+Result<User> find_user(const state::Cluster& cluster, const std::string& id_or_email) {
+  HELIUM_ASSIGN(std::vector<User> users, list_users(cluster));
+  const std::string email = normalize_email(id_or_email).value_or("-");
+  std::erase_if(users, [&](const User& user) { return user.id != id_or_email && user.email != email; });
+  if (users.size() == 1) return users.front();
+  if (users.empty())
+    return fail(kObjectNotFound, fmt::format("user '{}' not found", id_or_email),
+                "'helium user list' shows all users.");
+  return fail(kInvalidRequest, fmt::format("several users have the address '{}'", email),
+              "Use the id that 'helium user list' shows.");
+}
+
+Result<User> ensure_operator(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  User user = load_user(cluster, kOperatorUser).value_or(new_user("", "operator"));
+  user.id = kOperatorUser;
+  user.is_operator = true;
+  HELIUM_TRY(cluster.state().put({user_document(user)}));
+  return user;
+}
+
+Result<User> update_user(const state::Cluster& cluster, const std::string& id,
+                         const std::function<Status(User&)>& change) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(User user, load_user(cluster, id));
+  const User before = user;
+  HELIUM_TRY(change(user));
+  if (before.is_operator != user.is_operator || before.roles != user.roles || before.sso_roles != user.sso_roles) {
+    HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) {
+      return key.source_user == id && user.role_in(key.organization) != Role::kAdmin;
+    }));
+  }
+  HELIUM_TRY(cluster.state().put({user_document(user)}));
+  return user;
+}
+
+Status remove_user(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(load_user(cluster, id));
+  HELIUM_ASSIGN(std::vector<state::Document> removals, session_removals(cluster, id));
+  removals.push_back({kUserKind, id});
+  HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) { return key.user == id || key.source_user == id; }));
+  return cluster.state().put(removals);
+}
+
+bool is_admin(const state::Cluster& cluster, const Grantor& grantor, const std::string& organization) {
+  if (!grantor.user.empty() && load_user(cluster, grantor.user).value_or(User()).role_in(organization) != Role::kAdmin)
+    return false;
+  if (grantor.key == 0) return true;
+  const auto keys = control::list_api_keys(cluster).value_or(std::vector<control::ApiKey>());
+  const auto key = std::ranges::find(keys, grantor.key, &control::ApiKey::id);
+  return key != keys.end() && !key->has_expired(state::unix_millis()) &&
+         is_admin(cluster, {.user = key->source_user}, organization);
+}
+
+Result<std::vector<Organization>> list_organizations(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(auto stored, load_all<Organization>(cluster, kOrganizationKind));
+  stored.emplace(kDefaultOrganization, Organization{kDefaultOrganization, "Helium"});
+  std::vector<Organization> all;
+  for (const auto& [id, organization] : stored) all.push_back(organization);
+  std::ranges::sort(all, {}, &Organization::created_at);
+  return all;
+}
+
+Result<Organization> find_organization(const state::Cluster& cluster, const std::string& id_or_name) {
+  HELIUM_ASSIGN(const std::vector<Organization> all, list_organizations(cluster));
+  for (const auto field : {&Organization::id, &Organization::name}) {
+    if (const auto found = std::ranges::find(all, id_or_name, field); found != all.end()) return *found;
+  }
+  return fail(kObjectNotFound, "organization not found");
+}
+
+Result<Organization> put_organization(const state::Cluster& cluster, const std::string& id, const std::string& name) {
+  HELIUM_TRY(control::make_public(state::check_label("organization", name)));
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  if (const Result<Organization> other = find_organization(cluster, name); other && other->id != id)
+    return fail(kObjectConflict, "an organization with this name already exists", "Choose another name.");
+  Organization organization{state::readable_id("org", random_secret()), "", state::unix_millis()};
+  if (!id.empty()) {
+    HELIUM_ASSIGN(organization, find_organization(cluster, id));
+  }
+  organization.name = name;
+  HELIUM_TRY(cluster.state().put({{kOrganizationKind, organization.id, "", json_text(organization)}}));
+  return organization;
+}
+
+Status remove_organization(state::Cluster& cluster, const std::string& id) {
+  if (id == kDefaultOrganization) return fail(kNotAllowed, "the default organization cannot be deleted");
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (organization_of(tenant.project) == id && !tenant.project.is_purging)
+      return fail(kNotAllowed, "the organization still has projects, or deleted ones that can be recovered");
+  }
+  HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) { return key.organization == id; }));
+  std::vector<state::Document> changes{{kOrganizationKind, id}};
+  HELIUM_ASSIGN(std::vector<User> users, list_users(cluster));
+  for (User& user : users) {
+    if (user.roles.erase(id) + user.sso_roles.erase(id) > 0) changes.push_back(user_document(user));
+  }
+  return cluster.state().put(changes);
+}
+
+std::string organization_of(const state::Project& project) {
+  return settings_of(project).value("org_id", kDefaultOrganization);
+}
+
+void set_organization(state::Project& project, const std::string& id) {
+  nlohmann::json settings = settings_of(project);
+  settings["org_id"] = id;
+  project.settings = json_text(settings);
+}
+
+}  // namespace helium::people

@@ -1,1 +1,0 @@
-add_component(records UNOPTIMIZED PRECOMPILED control DEPS state)

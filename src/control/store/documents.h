@@ -1,0 +1,21 @@
+// Converts values to and from the JSON bodies of documents in control.db. Errors: kCorrupt, and those of StateStore.
+#pragma once
+
+#include <fmt/format.h>
+
+#include "common/base/text/json.h"
+#include "control/store/cluster.h"
+#include "common/state/json_documents.h"
+
+namespace helium::control {
+
+// Loads and decodes a document. Returns T() if it does not exist.
+template <typename T>
+Result<T> load_document(const state::Cluster& cluster, const std::string& kind, const std::string& id) {
+  const Result<state::Document> found = cluster.state().find(kind, id);
+  if (found) return decode_document<T>(kind, found->body);
+  if (found.error().code == ErrorCode::kNotFound) return T();
+  return fail(found.error());
+}
+
+}  // namespace helium::control
