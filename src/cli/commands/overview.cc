@@ -18,7 +18,7 @@
 #include "control/controller/node_overview.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
-#include "control/core/shares/reconciler_queue.h"
+#include "control/core/shares/work_queue.h"
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"

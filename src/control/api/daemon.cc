@@ -43,6 +43,7 @@
 #include "control/admin/protocol.h"
 #include "node/daemons/front.h"
 #include "common/io/unix_socket.h"
+#include "common/base/threads/thread_pool.h"
 
 namespace helium::api {
 namespace {
@@ -140,10 +141,10 @@ void follow_until_elected(state::Cluster& cluster, control::Engine& engine, node
   election::begin_serving_as_leader();
 }
 
-Status serve_cluster() {
+Status serve_cluster(control::Engine& engine) {
   HELIUM_ASSIGN(const state::Cluster located, state::Cluster::locate());
   if (!located.exists()) HELIUM_TRY(state::Cluster::open());  // This returns the error for a missing cluster.
-  control::Engine engine;
+
   control::use_engine_for_commands(engine);
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());
   state::Cluster& cluster = *borrowed;
@@ -161,12 +162,11 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd admin_listener, listen_for_commands(cluster));
   ControlMetrics metrics;
   nodes::NodeReports node_reports;
-  ThreadPool reconciler_threads(/*max_threads=*/64);
-  control::ReconcilerQueue reconcilers(std::bind_front(&ThreadPool::submit, &reconciler_threads));
-  controller::Controller placement(engine, reconcilers, node_reports, *metrics.registry);
+
+  controller::Controller placement(engine, node_reports, *metrics.registry);
   http::Server status(metrics.registry);
   status.route("GET", "/v1/reconcilers", election::on_leader("reconcilers", [&](const http::Request&) {
-                 return http::Response{200, json_text(reconcilers.statuses())};
+                 return http::Response{200, json_text(engine.queue().statuses())};
                }));
   placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
@@ -236,20 +236,13 @@ Status serve_cluster() {
                 http::BasicServer::start(std::move(console_listener),
                                          with_large_bodies("console", serve_console, check_large_console_body)));
   if (is_replica) placement.start_detection();
-  const PeriodicTask timer(control::ReconcilerQueue::kTick, PeriodicTask::FirstRun::kImmediately, [&] {
-    reconcilers.start_due();
-    engine.retry_due();
-  });
+  const PeriodicTask timer(control::WorkQueue::kTick, PeriodicTask::FirstRun::kImmediately,
+                           [&] { engine.queue().start_due(); });
   if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
   // The first run of several tasks covers all projects. With many of them, it would delay the first clients.
-  const bool delays_tasks =
-      !cluster.config.has_network() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
+  const bool delays_tasks = !is_replica && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
   if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
-  std::optional<control::Housekeeper> housekeeper;
-  reconcilers.add("interrupted operations", 2s, [&]() -> Status {
-    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> current, engine.borrow_cluster());
-    return engine.resume(*current);
-  });
+  add_state_reconcilers(engine);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   for (bool is_reconciling = false; wait_for_stop(dir, 100ms) == 0;) {
@@ -266,8 +259,7 @@ Status serve_cluster() {
     }
     // A command may have started this process in a stopped cluster, where nothing must expire, move or start by itself.
     if (!is_reconciling && (is_reconciling = is_replica || node::is_node_started(cluster))) {
-      housekeeper.emplace(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
-      add_reconcilers(reconcilers, engine, *housekeeper, *metrics.registry);
+      add_reconcilers(engine, *metrics.registry, std::bind_front(&ControlMetrics::record_running_time, &metrics));
       if (!is_replica) placement.start_detection();
       placement.start();
     }
@@ -292,7 +284,11 @@ Error run_daemon() {
   state::Cluster::ignores_invalid_edits = true;
   state::Cluster::on_change = control::write_derived_files;
   state::Cluster::documents_for_changes = control::branch_event_documents;
-  return serve_cluster().error();
+  // These are never destroyed, because tasks may still run when the process exits. The queue limits the threads.
+  static auto* const threads = new ThreadPool(/*max_threads=*/SIZE_MAX, /*max_idle_threads=*/24);
+  static auto* const queue = new control::WorkQueue({std::bind_front(&ThreadPool::submit, threads)});
+  static auto* const engine = new control::Engine(*queue);
+  return serve_cluster(*engine).error();
 }
 
 }  // namespace helium::api

@@ -32,5 +32,5 @@ int main(int argc, char** argv) {
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
   helium::api::set_console_archive({helium_console_begin, helium_console_end});
   std::fprintf(stderr, "helium_control: %s\n", helium::api::run_daemon().full_text().c_str());
-  return 1;
+  std::_Exit(1);  // Tasks of the work queue may still be running.
 }

@@ -19,6 +19,8 @@
 namespace helium::api {
 namespace {
 
+using namespace std::chrono_literals;
+
 Status run_housekeeping(control::Housekeeper& housekeeper, std::string& last_error) {
   const Status done = housekeeper.tick();
   if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
@@ -38,13 +40,19 @@ Status status_of_call(Work& work, Arguments&... arguments) {
 
 }  // namespace
 
-void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, control::Housekeeper& housekeeper,
-                     prometheus::Registry& metrics) {
-  using namespace std::chrono_literals;
+void add_state_reconcilers(control::Engine& engine) {
+  engine.add_reconciler("interrupted operations", 2s, std::bind_front(&control::Engine::resume, &engine));
+  engine.add_reconciler("state upload", 1s, [upload = backup::ContinuousUpload()](state::Cluster& cluster) mutable {
+    upload.tick(cluster);
+    return Status();
+  });
+}
+
+void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, control::Housekeeper::OnUsage on_usage) {
   using std::make_shared;
   // `work` gets the objects to which `retained` points, and then the current cluster if it takes one.
   const auto add = [&](const char* name, std::chrono::seconds interval, auto work, auto... retained) {
-    queue.add(name, interval, [&, work, retained...]() -> Status {
+    engine.queue().add_reconciler(name, interval, [&, work, retained...]() -> Status {
       if constexpr (std::is_invocable_v<decltype(work), decltype(*retained)...>) {
         return status_of_call(work, *retained...);
       } else {
@@ -60,10 +68,9 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   const auto check_storage = [](HealthMeter& meter, control::SafekeeperRepair& repair, state::Cluster& cluster) {
     repair.observe(cluster, meter.measure(cluster));
   };
-  const auto sample = [](control::BackgroundWork& work, state::Cluster& cluster) {
-    sample_running_endpoints(cluster, work);
-  };
-  add("housekeeping", 1s, run_housekeeping, &housekeeper, make_shared<std::string>());
+
+  add("housekeeping", 1s, run_housekeeping, make_shared<control::Housekeeper>(engine, std::move(on_usage)),
+      make_shared<std::string>());
   add("nodes", 1s, nodes::maintain_nodes);
   add("derived access", 2s, end_grants_without_source);
   add("old jobs", 2s, remove_old_jobs);
@@ -74,12 +81,11 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
   add("storage health", 5s, check_storage, make_shared<HealthMeter>(metrics),
       make_shared<control::SafekeeperRepair>(engine));
-  add("charts", kSampleInterval, sample, make_shared<control::BackgroundWork>(engine));
+  add("charts", kSampleInterval, [&engine](state::Cluster& cluster) { sample_running_endpoints(cluster, engine); });
   add("compute units", 1s, [](state::Cluster& cluster) { control::unit_meter().measure(cluster); });
   add("audit log upload", 60s, upload_audit_log);
-  add("state upload", 1s, &backup::ContinuousUpload::tick, make_shared<backup::ContinuousUpload>());
   add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));
-  add("webhooks", 1s, &control::WebhookDispatcher::tick, make_shared<control::WebhookDispatcher>(engine));
+  add("webhooks", 1s, control::start_due_deliveries, &engine);
   add("free memory", 60s, release_free_heap_memory);
 }
 

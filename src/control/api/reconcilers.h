@@ -4,12 +4,13 @@
 #include <prometheus/registry.h>
 
 #include "control/core/housekeeper.h"
-#include "control/core/shares/reconciler_queue.h"
+#include "control/core/shares/work_queue.h"
 
 namespace helium::api {
 
-// All arguments must outlive the queue.
-void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, control::Housekeeper& housekeeper,
-                     prometheus::Registry& metrics);
+// Adds the work that also runs while the rest of the cluster is stopped.
+void add_state_reconcilers(control::Engine& engine);
+// Adds all other work, except that of the Controller. `metrics` must outlive the queue.
+void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, control::Housekeeper::OnUsage on_usage);
 
 }  // namespace helium::api

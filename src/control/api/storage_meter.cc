@@ -25,7 +25,7 @@ StorageMeter::StorageMeter(control::Engine& engine, prometheus::Registry& regist
                  .Name("helium_control_branch_logical_bytes")
                  .Help("Total size of the branch's relations")
                  .Register(registry)),
-      jobs_(engine) {}
+      engine_(engine) {}
 
 void StorageMeter::update_series(const state::Cluster& cluster) {
   const state::TenantScope changed = tenant_watch_.take_changes(cluster);
@@ -64,7 +64,7 @@ void StorageMeter::measure(const state::Cluster& cluster) {
     if (now >= series_.at(id).due) due[id.tenant].push_back(id);
   }
   for (const auto& [tenant, ids] : due) {
-    jobs_.start(to_string(tenant), [this, ids](state::Cluster& own) {
+    engine_.start_task({"storage sizes"}, to_string(tenant), [this, ids](state::Cluster& own) {
       for (const TenantTimelineId& id : ids) measure_size(own.config, id);
     });
   }

@@ -6,7 +6,7 @@
 #include <prometheus/gauge.h>
 #include <prometheus/registry.h>
 
-#include "control/core/shares/background_work.h"
+#include "control/core/operations/engine.h"
 #include "control/store/tenants/tenant_watch.h"
 
 namespace helium::api {
@@ -33,7 +33,7 @@ class StorageMeter {
   std::set<TenantTimelineId> written_ GUARDED_BY(mutex_);     // The branches whose primary is running.
   std::set<TenantTimelineId> unmeasured_ GUARDED_BY(mutex_);  // The branches whose size may have changed.
   state::TenantWatch tenant_watch_ GUARDED_BY(mutex_);
-  control::BackgroundWork jobs_;
+  control::Engine& engine_;
 };
 
 }  // namespace helium::api

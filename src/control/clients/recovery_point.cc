@@ -101,19 +101,11 @@ RecoveryPoint fetch_recovery_point(const state::Cluster& cluster, bool skips_dor
           std::async(std::launch::async, fetch_uploads, std::cref(cluster.config), safekeeper.id, skips_dormant));
   }
   std::vector<SafekeeperUploads> responses;
-  bool has_old_release = false;
+
   for (auto& request : requests) {
-    if (Result<SafekeeperUploads> response = request.get())
-      responses.push_back(std::move(*response));
-    else
-      has_old_release |= response.error().code == ErrorCode::kNotFound;
+    if (Result<SafekeeperUploads> response = request.get()) responses.push_back(std::move(*response));
   }
-  if (responses.empty() && has_old_release) {
-    return {.lag = std::nullopt,
-            .is_late = true,
-            .problem = "the running safekeepers are from a release without continuous backup. Run 'helium restart'",
-            .timelines = {}};
-  }
+
   RecoveryPoint point = combine_uploads(responses);
   // A member that has skipped a timeline may have uploaded the WAL that another one reports as late.
   return skips_dormant && point.is_late ? fetch_recovery_point(cluster) : std::move(point);

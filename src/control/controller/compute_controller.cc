@@ -122,7 +122,7 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
     if (!assignment.is_moving || view.is_busy) continue;
     // `helium endpoint move` is at work, or a process has died during a move.
     view.is_busy = true;
-    work_.start("reopen " + name, [moving = assignment](state::Cluster& own) {
+    engine_.start_task({"endpoint moves"}, "reopen " + name, [moving = assignment](state::Cluster& own) {
       (void)control::end_abandoned_move(own, moving);  // The next plan repeats it.
     });
   }
@@ -157,7 +157,8 @@ Status ComputeController::plan_and_act(state::Cluster& cluster, const placement:
   if (records != stored) HELIUM_TRY(cluster.state().put({control::compute_nodes_document(records)}));
   for (const ComputeMove& move : plan.moves) {
     attempts_[move.endpoint].move = move;
-    work_.start(move.endpoint, [this, move, policy](state::Cluster& own) { attempt(own, move, policy); });
+    engine_.start_task({"endpoint moves"}, move.endpoint,
+                       [this, move, policy](state::Cluster& own) { attempt(own, move, policy); });
   }
 
   const bool has_other_node = std::ranges::count_if(views, &placement::ComputeNodeView::has_compute_role) > 1;

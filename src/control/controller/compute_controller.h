@@ -22,7 +22,7 @@ namespace helium::controller {
 class ComputeController {
  public:
   ComputeController(control::Engine& engine, const nodes::NodeReports& reports, PlacementMetrics& metrics)
-      : reports_(reports), metrics_(metrics), watch_(engine), work_(engine) {}
+      : reports_(reports), metrics_(metrics), watch_(engine), engine_(engine) {}
 
   // See ComputeWatch::tick().
   Status watch_nodes(state::Cluster& cluster) { return watch_.tick(cluster); }
@@ -61,7 +61,7 @@ class ComputeController {
   std::map<std::string, Attempts> attempts_ GUARDED_BY(mutex_);  // By endpoint.
   placement::ComputeHistory history_ GUARDED_BY(mutex_);
 
-  control::BackgroundWork work_;
+  control::Engine& engine_;
 };
 
 }  // namespace helium::controller

@@ -87,16 +87,18 @@ Status send_registration(state::Cluster& cluster, state::NodeId node, const std:
 Status ComputeWatch::tick(state::Cluster& cluster) {
   for (const state::NodeConfig& node : cluster.config.nodes) {
     if (!control::may_run_endpoints(node)) continue;
-    work_.start(fmt::format("poll {}", node.id), [this, node, &polled = polled_[node.id]](state::Cluster& own) {
-      if (!poll(own, node, polled)) polled.complete_list.make_due();
-    });
+    engine_.start_task({"node requests"}, fmt::format("poll {}", node.id),
+                       [this, node, &polled = polled_[node.id]](state::Cluster& own) {
+                         if (!poll(own, node, polled)) polled.complete_list.make_due();
+                       });
   }
   HELIUM_TRY(find_changed_registrations(cluster));
   const MutexLock lock(mutex_);
   std::erase_if(unsent_,
                 [&](const auto& each) { return each.second.empty() || !cluster.config.find_node(each.first); });
   for (const auto& [node, names] : unsent_)
-    work_.start(fmt::format("send {}", node), [this, id = node](state::Cluster& own) { send_registrations(own, id); });
+    engine_.start_task({"node requests"}, fmt::format("send {}", node),
+                       [this, id = node](state::Cluster& own) { send_registrations(own, id); });
   return {};
 }
 

@@ -11,13 +11,13 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/slow_scan.h"
-#include "control/core/shares/background_work.h"
+#include "control/core/operations/engine.h"
 
 namespace helium::controller {
 
 class ComputeWatch {
  public:
-  explicit ComputeWatch(control::Engine& engine) : work_(engine) {}
+  explicit ComputeWatch(control::Engine& engine) : engine_(engine) {}
 
   // Starts one poll of each node in the background, unless its previous one is still running. Call it about twice a
   // second, from one thread. The next call repeats whatever has failed.
@@ -46,7 +46,7 @@ class ComputeWatch {
   // The endpoints whose node may have an outdated registration.
   std::map<state::NodeId, std::set<std::string>> unsent_ GUARDED_BY(mutex_);
 
-  control::BackgroundWork work_;
+  control::Engine& engine_;
 };
 
 }  // namespace helium::controller

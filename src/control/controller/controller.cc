@@ -53,10 +53,7 @@ void log_health_changes(const placement::PlacementStatus& before, const placemen
 }  // namespace
 
 void Controller::repeat(const char* name, placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
-  queue_.add(name, interval, [this, task]() -> Status {
-    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-    return (this->*task)(*cluster);
-  });
+  engine_.add_reconciler(name, interval, std::bind_front(task, this));
 }
 
 void Controller::start_detection() { repeat("failure detection", 200ms, &Controller::detect); }
@@ -263,9 +260,10 @@ void Controller::run_requests(const placement::Plan& plan, const std::shared_ptr
 
 void Controller::start_attempt(const std::shared_ptr<Job>& job, std::shared_ptr<const Survey> survey) {
   if (job->is_running || job->retry_at > monotonic_now()) return;
-  Result<std::thread> thread = start_thread([this, job, survey = std::move(survey)] { attempt(*job, *survey); });
-  job->is_running = thread.has_value();
-  if (thread) thread->detach();
+  job->is_running = true;
+  // The planner limits the moves. A failover must not wait for attempts that hang on a dead node.
+  engine_.queue().submit({"storage moves", SIZE_MAX, SIZE_MAX}, "",
+                         [this, job, survey = std::move(survey)] { attempt(*job, *survey); });
 }
 
 void Controller::attempt(Job& job, const Survey& survey) {

@@ -20,16 +20,15 @@
 #include "control/placement/better_leader.h"
 #include "control/placement/move_history.h"
 #include "control/store/tenants/tenant_watch.h"
-#include "control/core/shares/reconciler_queue.h"
+#include "control/core/shares/work_queue.h"
 
 namespace helium::controller {
 
 class Controller {
  public:
-  Controller(control::Engine& engine, control::ReconcilerQueue& queue, const nodes::NodeReports& reports,
-             prometheus::Registry& registry)
+  Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
       : engine_(engine),
-        queue_(queue),
+
         reports_(reports),
         metrics_(registry),
         computes_(engine, reports, metrics_),
@@ -96,7 +95,7 @@ class Controller {
   void attempt(Job& job, const Survey& survey);
 
   control::Engine& engine_;
-  control::ReconcilerQueue& queue_;
+
   const nodes::NodeReports& reports_;
   PlacementMetrics metrics_;
   ComputeController computes_;

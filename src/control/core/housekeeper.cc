@@ -137,8 +137,8 @@ Status Housekeeper::tick() {
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
   for (const auto& [tenant, group] : by_project(point_in_time_endpoints(*cluster))) {
-    jobs_.start("points " + to_string(tenant),
-                [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
+    engine_.start_task({"housekeeping"}, "points " + to_string(tenant),
+                       [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
   }
   if (ticks_ % kTicksPerCleanUp == 0) HELIUM_TRY(clean_up(*cluster, running));
   return check_some_routes(*cluster);
@@ -197,10 +197,10 @@ void Housekeeper::start_due_promotions(const state::TenantConfig& tenant, state:
                 [&](const auto& each) { return last_tick_ - each.second > kPromotionRetryInterval; });
   for (const TimelineId& timeline : due_promotions(tenant, now, recovery_ms)) {
     if (!last_promotion_attempts_.emplace(timeline, last_tick_).second) continue;
-    jobs_.start("promote " + to_string(timeline),
-                [this, id = TenantTimelineId{tenant.id, timeline}](state::Cluster& own) {
-                  log_job_failure(promote_restored_branch(engine_, own, id));
-                });
+    engine_.start_task({"housekeeping"}, "promote " + to_string(timeline),
+                       [this, id = TenantTimelineId{tenant.id, timeline}](state::Cluster& own) {
+                         log_job_failure(promote_restored_branch(engine_, own, id));
+                       });
   }
 }
 
@@ -210,10 +210,10 @@ Status Housekeeper::record_usage(state::Cluster& cluster, const std::vector<Endp
   if (unstored_time_.count() > 0) HELIUM_TRY(advance_running_time(cluster, std::exchange(unstored_time_, {})));
   for (const auto& [id, group] : by_project(running)) {
     if (const state::TenantConfig* tenant = cluster.config.find_tenant(id); tenant != nullptr && has_quota(*tenant))
-      quota_jobs_.start(to_string(id), [this, group](state::Cluster& own) { enforce_quotas(own, group); });
+      engine_.start_task({"quotas"}, to_string(id), [this, group](state::Cluster& own) { enforce_quotas(own, group); });
   }
   if (!cluster.config.deletions.empty())
-    jobs_.start("purges", [](state::Cluster& own) { log_job_failure(finish_purges(own)); });
+    engine_.start_task({"housekeeping"}, "purges", [](state::Cluster& own) { log_job_failure(finish_purges(own)); });
   return {};
 }
 
@@ -242,7 +242,7 @@ void Housekeeper::enforce_quotas(state::Cluster& cluster, const std::vector<Endp
 
 Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running) {
   for (const auto& [tenant, group] : by_project(running)) {
-    jobs_.start("clean up " + to_string(tenant), [group](state::Cluster& own) {
+    engine_.start_task({"housekeeping"}, "clean up " + to_string(tenant), [group](state::Cluster& own) {
       save_catalogs(own, group);
       restart_superseded_primaries(own, group);
     });

@@ -1,10 +1,10 @@
 // Housekeeper runs the control plane's periodic tasks. It expires branches, purges deleted ones, counts running time,
 // and suspends computes that exceed a quota. One thread calls tick() about once a second. Everything that waits for
-// an endpoint or for storage runs as BackgroundWork, so one project cannot delay another.
+// an endpoint or for storage is a task of its own, so one project cannot delay another.
 #pragma once
 
 #include "control/core/operations/engine.h"
-#include "control/core/shares/background_work.h"
+#include "control/core/operations/engine.h"
 #include "control/core/usage.h"
 #include "common/state/endpoint.h"
 #include "control/store/tenants/tenant_watch.h"
@@ -38,8 +38,6 @@ class Housekeeper {
   // The routes are known to reflect the state at this revision, except for those of unchecked_routes_.
   state::Revision routes_revision_ = 0;
   std::vector<TenantId> unchecked_routes_;
-  // Quotas have threads of their own, because tenants can make the other jobs wait.
-  BackgroundWork quota_jobs_{engine_}, jobs_{engine_};
 };
 
 }  // namespace helium::control

@@ -82,7 +82,7 @@ void SafekeeperRepair::observe(const state::Cluster& cluster, const clients::Sto
     repair = Repair{.old_id = *lost, .started_at = now};
   }
   is_working_ = true;
-  worker_ = std::jthread([this, repair = *repair] {
+  engine_.queue().submit({"safekeeper repair"}, "", [this, repair = *repair] {
     const auto borrowed = engine_.borrow_cluster();
     if (const Status done = borrowed ? run_repair(**borrowed, repair) : fail(borrowed.error()); !done)
       log::warn("could not replace a safekeeper yet", {{"old", repair.old_id}, {"error", done.error()}});

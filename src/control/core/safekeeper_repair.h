@@ -6,7 +6,6 @@
 
 #include <atomic>
 #include <optional>
-#include <thread>
 
 #include "control/clients/health_check.h"
 #include "control/core/operations/engine.h"
@@ -26,7 +25,6 @@ class SafekeeperRepair {
   Engine& engine_;
   std::optional<uint64_t> suspect_;
   std::atomic<bool> is_working_ = false;
-  std::jthread worker_;
 };
 
 }  // namespace helium::control

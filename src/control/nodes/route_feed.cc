@@ -104,7 +104,7 @@ Status RouteFeed::claim_routes(const state::Cluster& cluster) {
   return {};
 }
 
-Status RouteFeed::start(const state::Cluster& cluster) {
+Status RouteFeed::start(state::Cluster& cluster) {
   if (!cluster.config.has_network()) return {};
   HELIUM_ASSIGN(RouteLog log, RouteLog::open(cluster.dir() / wire::kRoutesDir));
   const int events = log.descriptor();
@@ -112,14 +112,14 @@ Status RouteFeed::start(const state::Cluster& cluster) {
     const MutexLock lock(mutex_);
     log_ = std::move(log);
   }
-  watch_leases();
+  HELIUM_TRY(watch_leases(cluster));
   log_task_ = {Timeout(1), PeriodicTask::FirstRun::kImmediately, [this, events] {
                  pollfd readable{events, POLLIN, 0};
                  if (::poll(&readable, 1, static_cast<int>(kRoutesPollTimeout.count())) <= 0) return;
                  const MutexLock lock(mutex_);
                  (void)update_log();  // The next request repeats it, and reports the error.
                }};
-  lease_task_ = {kLeaseWatchInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { watch_leases(); }};
+  engine_.add_reconciler("node leases", kLeaseWatchInterval, std::bind_front(&RouteFeed::watch_leases, this));
   return {};
 }
 
@@ -192,19 +192,18 @@ void RouteFeed::wait_until_applied(uint64_t since) {
     changed_.wait_for(lock, kLeaseWatchInterval);
 }
 
-void RouteFeed::watch_leases() {
-  const Result<std::shared_ptr<state::Cluster>> cluster = engine_.borrow_cluster();
-  if (!cluster) return;
-  std::vector<state::NodeConfig> nodes = (*cluster)->config.nodes;
+Status RouteFeed::watch_leases(state::Cluster& cluster) {
+  std::vector<state::NodeConfig> nodes = cluster.config.nodes;
   std::erase_if(nodes, [](const state::NodeConfig& each) { return !node::runs_relay(each); });
   {
     const MutexLock lock(mutex_);
-    std::erase_if(followers_, [&](const auto& each) { return (*cluster)->config.find_node(each.first) == nullptr; });
+    std::erase_if(followers_, [&](const auto& each) { return cluster.config.find_node(each.first) == nullptr; });
     for (const state::NodeConfig& each : nodes) follower(each.id).needs_lease = node::needs_lease(nodes, each.id);
   }
   for (const state::NodeConfig& each : nodes) {
-    if (each.is_excluded || node::needs_lease(nodes, each.id)) watch_lease(**cluster, each);
+    if (each.is_excluded || node::needs_lease(nodes, each.id)) watch_lease(cluster, each);
   }
+  return {};
 }
 
 void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& node) {

@@ -26,7 +26,7 @@ class RouteFeed {
   void add_routes(http::Server& server);
   // A new leader calls these two functions before and after it has published all routes.
   static Status claim_routes(const state::Cluster& cluster);
-  Status start(const state::Cluster& cluster);
+  Status start(state::Cluster& cluster);
 
   // Returns the number of the latest change of a route.
   uint64_t position();
@@ -45,7 +45,7 @@ class RouteFeed {
   Result<node::RoutesResponse> serve_routes(state::NodeId node, const node::RoutesRequest& request);
   Status update_log() REQUIRES(mutex_);
   Follower& follower(state::NodeId node) REQUIRES(mutex_);
-  void watch_leases();
+  Status watch_leases(state::Cluster& cluster);
   void watch_lease(state::Cluster& cluster, const state::NodeConfig& node);
 
   control::Engine& engine_;
@@ -54,7 +54,7 @@ class RouteFeed {
   std::optional<RouteLog> log_ GUARDED_BY(mutex_);
   std::map<state::NodeId, Follower> followers_ GUARDED_BY(mutex_);
   node::LeaseTime watched_at_ GUARDED_BY(mutex_){0};
-  PeriodicTask log_task_, lease_task_;
+  PeriodicTask log_task_;
 };
 
 }  // namespace helium::nodes

@@ -146,14 +146,14 @@ json enabled_slow_queries_response(Call& call) {
 
 }  // namespace
 
-void sample_running_endpoints(const state::Cluster& cluster, control::BackgroundWork& jobs) {
+void sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
   if (!people::has_users(cluster)) return;
   std::map<TenantId, std::vector<state::Endpoint>> by_project;
   for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
     if (!endpoint.is_point_in_time) by_project[endpoint.tenant].push_back(endpoint);
   }
   for (const auto& [tenant, endpoints] : by_project) {
-    jobs.start(to_string(tenant), [endpoints](state::Cluster& own) {
+    engine.start_task({"charts"}, to_string(tenant), [endpoints](state::Cluster& own) {
       for (const state::Endpoint& endpoint : endpoints) endpoint_sampler.sample(own, endpoint);
     });
   }

@@ -121,7 +121,7 @@ Status Scheduler::tick() {
   for (const auto& [branch, project] : pending_) branches_by_project[project].push_back(branch);
   lock.unlock();
   for (const auto& [project, branches] : branches_by_project) {
-    jobs_.start(project, [this, project, branches, hour](state::Cluster& own) {
+    engine_.start_task({"snapshots"}, project, [this, project, branches, hour](state::Cluster& own) {
       for (const std::string& branch : branches) serve_schedule(own, project, branch, hour);
     });
   }

@@ -7,7 +7,7 @@
 
 #include "common/base/threads/slow_scan.h"
 #include "control/core/schedule.h"
-#include "control/core/shares/background_work.h"
+#include "control/core/operations/engine.h"
 
 namespace helium::api {
 
@@ -29,7 +29,6 @@ class Scheduler {
   int64_t scanned_hour_ GUARDED_BY(mutex_) = 0;                // Hours since the Unix epoch.
   SlowScan scan_ GUARDED_BY(mutex_){std::chrono::seconds(0)};  // It finds recovered and purged branches.
   std::set<std::string> failing_branches_ GUARDED_BY(mutex_);  // Ids of the branches whose failure was already logged.
-  control::BackgroundWork jobs_{engine_};
 };
 
 }  // namespace helium::api

@@ -18,6 +18,7 @@
 namespace helium::control {
 namespace {
 
+constexpr TaskKind kOperationRuns{"operations", 512, 16};
 constexpr const char* kClockKind = "clock";
 constexpr Timeout kAttemptPollInterval{20};
 
@@ -78,9 +79,10 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
 
 Result<Operation> Engine::await(const state::Cluster& cluster, const Operation& operation, Timeout timeout) {
   if (!operation.is_open()) return operation;
-  std::shared_future<Operation> future;
-  if (const MutexLock lock(mutex_); jobs_.contains(operation.id)) future = jobs_[operation.id].future;
-  if (future.valid() && future.wait_for(timeout) == std::future_status::ready) return future.get();
+  std::shared_ptr<Job> job;
+  if (const MutexLock lock(mutex_); jobs_.contains(operation.id)) job = jobs_[operation.id];
+  if (job) queue_.host().wait(job->ended, timeout);
+  if (job && job->ended.wait_for(Timeout(0)) == std::future_status::ready) return job->result;
   return load_operation(cluster, operation.id);
 }
 
@@ -111,18 +113,22 @@ Status Engine::resume(const state::Cluster& cluster) {
 }
 
 bool Engine::schedule(const Operation& operation) {
-  if (const MutexLock lock(mutex_); !jobs_.try_emplace(operation.id).second) return false;
-  workers_.submit(worker_share(operation), [this, operation] { run(operation); });
+  if (const MutexLock lock(mutex_); !jobs_.try_emplace(operation.id, std::make_shared<Job>()).second) return false;
+  queue_.submit(kOperationRuns, worker_share(operation), [this, operation] { run(operation); });
   return true;
 }
 
-void Engine::retry_due() {
-  const MutexLock lock(mutex_);
-  while (!retry_queue_.empty() && retry_queue_.begin()->first <= std::chrono::steady_clock::now()) {
-    ++counts_.retries;
-    const Operation operation = retry_queue_.extract(retry_queue_.begin()).mapped();
-    workers_.submit(worker_share(operation), [this, operation] { run(operation); });
-  }
+void Engine::add_reconciler(std::string name, Timeout interval, std::function<Status(state::Cluster&)> run) {
+  queue_.add_reconciler(std::move(name), interval, [this, run = std::move(run)]() -> Status {
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    return run(*cluster);
+  });
+}
+
+void Engine::start_task(const TaskKind& kind, const std::string& owner, std::function<void(state::Cluster&)> task) {
+  queue_.submit_if_idle(kind, owner, [this, task = std::move(task)] {
+    if (const auto cluster = borrow_cluster()) task(**cluster);
+  });
 }
 
 // Performs the next step and commits its outcome. `operation` is updated only if the commit succeeds.
@@ -224,17 +230,21 @@ void Engine::run(Operation operation) {
     if (!has_run && previous_error != operation.error.full_text())
       log::warn("operation will be retried", {{"operation", operation.id}, {"error", operation.error}});
     const MutexLock lock(mutex_);
-    retry_queue_.emplace(std::chrono::steady_clock::now() + retry_backoff(operation), operation);
+    ++counts_.retries;
+    queue_.submit(
+        kOperationRuns, worker_share(operation), [this, operation] { run(operation); }, retry_backoff(operation));
     return;
   }
   count_ended(operation);
   const MutexLock lock(mutex_);
-  jobs_.extract(operation.id).mapped().promise.set_value(operation);
+  const std::shared_ptr<Job> job = jobs_.extract(operation.id).mapped();
+  job->result = operation;
+  job->promise.set_value();
 }
 
 void Engine::start_in_background(const std::string& endpoint, const Operation& creation) {
   if (background_starts_++ >= std::thread::hardware_concurrency()) return void(--background_starts_);
-  workers_.submit(endpoint, [this, endpoint, creation] {
+  queue_.submit(kOperationRuns, endpoint, [this, endpoint, creation] {
     const auto cluster = borrow_cluster();
     const Status started = cluster ? wake_unless_stopped_since(**cluster, endpoint, creation) : fail(cluster.error());
     if (!started)

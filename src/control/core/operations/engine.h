@@ -9,8 +9,8 @@
 
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
-#include "control/core/shares/shared_pool.h"
 #include "control/store/tenants/cluster_pool.h"
+#include "control/core/shares/work_queue.h"
 
 namespace helium::control {
 
@@ -24,6 +24,15 @@ inline std::string submitter_lock_name(const std::string& operation_id) { return
 
 class Engine {
  public:
+  // The queue must outlive the engine, and must run none of its tasks afterwards.
+  explicit Engine(WorkQueue& queue) : queue_(queue) {}
+  WorkQueue& queue() { return queue_; }
+
+  // These are WorkQueue::add_reconciler() and submit_if_idle() for work that needs an up-to-date Cluster of its own.
+  // The task is dropped if the state cannot be read, so a reconciler must repeat the call at its next run.
+  void add_reconciler(std::string name, Timeout interval, std::function<Status(state::Cluster&)> run);
+  void start_task(const TaskKind& kind, const std::string& owner, std::function<void(state::Cluster&)> task);
+
   // Returns an up-to-date Cluster for the calling thread's exclusive use. Cluster objects are reused from a pool, so
   // bringing one up to date reads only what has changed in control.db since its last use.
   Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
@@ -42,9 +51,7 @@ class Engine {
 
   // Resumes the open operations that no thread is responsible for.
   Status resume(const state::Cluster& cluster);
-  // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
-  // operation.
-  void retry_due();
+
   // Starts the endpoint that `creation` has created in the background, before its first client connects. Does nothing
   // if too many such starts are in progress, or if a later operation stops the endpoint.
   void start_in_background(const std::string& endpoint, const Operation& creation);
@@ -56,8 +63,9 @@ class Engine {
 
  private:
   struct Job {
-    std::promise<Operation> promise;
-    std::shared_future<Operation> future = promise.get_future().share();
+    std::promise<void> promise;
+    std::shared_future<void> ended = promise.get_future().share();
+    Operation result;  // It is set before `ended`.
   };
   // Runs steps until the operation ends or one fails, and updates `operation`. Returns false without running any if
   // another thread is running the operation.
@@ -75,17 +83,16 @@ class Engine {
   Status run_step(state::Cluster& cluster, Operation& operation);
   void store_step_results(state::Cluster& cluster);
 
+  WorkQueue& queue_;
   state::ClusterPool clusters_;
   Mutex mutex_;
   CondVar commit_ended_;
   std::vector<StepResult*> unstored_ GUARDED_BY(mutex_);
   bool is_storing_ GUARDED_BY(mutex_) = false;  // True while one thread commits the outcomes of all waiting threads.
-  std::map<std::string, Job> jobs_ GUARDED_BY(mutex_);  // The open operations, by id.
-  // The operations that wait for a retry, by the end of their backoff.
-  std::multimap<std::chrono::steady_clock::time_point, Operation> retry_queue_ GUARDED_BY(mutex_);
+  std::map<std::string, std::shared_ptr<Job>> jobs_ GUARDED_BY(mutex_);  // The open operations, by id.
+
   Counts counts_ GUARDED_BY(mutex_);
   std::atomic<unsigned> background_starts_ = 0;
-  SharedPool workers_{/*max_threads=*/512, /*threads_per_owner=*/16};
 };
 
 }  // namespace helium::control

@@ -6,26 +6,30 @@
 #include <latch>
 
 #include "control/core/shares/request_shares.h"
-#include "control/core/shares/shared_pool.h"
 #include "common/state/error_codes.h"
+#include "control/core/shares/work_queue.h"
+#include "common/base/threads/thread_pool.h"
 
 namespace helium::control {
 namespace {
 
-TEST(SharedPool, BlockedTasksOfOneOwnerDelayOnlyThatOwner) {
+TEST(WorkQueue, BlockedTasksOfOneOwnerDelayOnlyThatOwner) {
   std::latch release(1), first_two(2), all_done(10);
   std::atomic<int> started = 0;
   std::promise<void> other;
-  SharedPool pool(3, 2);
+  constexpr TaskKind kKind{"test", 3, 2};
+  std::optional<WorkQueue> queue;
+  ThreadPool threads(10);
+  queue.emplace(WorkQueue::Host{std::bind_front(&ThreadPool::submit, &threads)});
   for (int i = 0; i < 10; ++i) {
-    pool.submit("a", [&] {
+    queue->submit(kKind, "a", [&] {
       if (++started <= 2) first_two.count_down();
       release.wait();
       all_done.count_down();
     });
   }
-  pool.submit_if_idle("a", [&] { ++started; });
-  pool.submit_if_idle("b", [&] { other.set_value(); });
+  queue->submit_if_idle(kKind, "a", [&] { ++started; });
+  queue->submit_if_idle(kKind, "b", [&] { other.set_value(); });
   first_two.wait();
   EXPECT_EQ(other.get_future().wait_for(std::chrono::seconds(60)), std::future_status::ready);
   EXPECT_EQ(started, 2);

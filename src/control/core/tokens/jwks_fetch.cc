@@ -84,32 +84,28 @@ Status request_jwks_refresh(const state::Cluster& cluster, const TenantId& tenan
   return {};
 }
 
-void JwksRefresher::tick() {
-  const auto cluster = engine_.borrow_cluster();
-  if (!cluster) return;
+Status JwksRefresher::tick(const state::Cluster& cluster) {
   const auto now = std::chrono::steady_clock::now();
-  const auto is_running = [](const auto& each) {
-    return each.second.done.wait_for(std::chrono::seconds(0)) != std::future_status::ready;
-  };
+  const MutexLock lock(mutex_);
   std::erase_if(fetches_, [&](const auto& each) {
-    if (is_running(each) || now - each.second.started_at < kJwksRetryInterval) return false;
+    if (!each.second || now - *each.second < kJwksRetryInterval) return false;
     if (requested_refreshes.take(each.first)) return true;
-    const Result<FetchedKeys> fetched = load_document<FetchedKeys>(**cluster, kJwksKeysKind, each.first);
-    return now - each.second.started_at >= kJwksRefreshInterval || !fetched || !fetched->error.empty();
+    const Result<FetchedKeys> fetched = load_document<FetchedKeys>(cluster, kJwksKeysKind, each.first);
+    return now - *each.second >= kJwksRefreshInterval || !fetched || !fetched->error.empty();
   });
-  auto running = static_cast<size_t>(std::ranges::count_if(fetches_, is_running));
-  std::set<std::string> projects;  // Each project starts one fetch per tick, so that none can take all threads.
-  for (const state::Document& document :
-       (*cluster)->state().list_all(kJwksKind).value_or(std::vector<state::Document>())) {
-    if (running >= kJwksFetchesMax || fetches_.contains(document.id) || !projects.insert(document.owner).second)
-      continue;
-    ++running;
-    fetches_[document.id] = {now, std::async(std::launch::async, [&engine = engine_, id = document.id] {
-                               const auto own = engine.borrow_cluster();
-                               if (const Status done = own ? refresh_jwks(**own, id) : fail(own.error()); !done)
-                                 log::info("could not refresh a JWKS", {{"id", id}, {"error", done.error()}});
-                             })};
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kJwksKind));
+  for (const state::Document& document : documents) {
+    if (!fetches_.try_emplace(document.id).second) continue;
+    engine_.queue().submit({"token keys", kJwksFetchesMax, 2}, document.owner, [this, id = document.id] {
+      const auto begin = std::chrono::steady_clock::now();
+      const auto own = engine_.borrow_cluster();
+      if (const Status done = own ? refresh_jwks(**own, id) : fail(own.error()); !done)
+        log::info("could not refresh a JWKS", {{"id", id}, {"error", done.error()}});
+      const MutexLock result_lock(mutex_);
+      fetches_[id] = begin;
+    });
   }
+  return {};
 }
 
 }  // namespace helium::control

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <chrono>
-#include <future>
 #include <map>
 
 #include "control/core/operations/engine.h"
@@ -23,15 +22,13 @@ Status request_jwks_refresh(const state::Cluster& cluster, const TenantId& tenan
 class JwksRefresher {
  public:
   explicit JwksRefresher(Engine& engine) : engine_(engine) {}
-  void tick();
+  Status tick(const state::Cluster& cluster);
 
  private:
-  struct Fetch {
-    std::chrono::steady_clock::time_point started_at;
-    std::future<void> done;
-  };
   Engine& engine_;
-  std::map<std::string, Fetch> fetches_;  // by the id of the JWKS
+  Mutex mutex_;
+  // When each JWKS was last fetched, by its id. It has no value while a fetch is waiting or running.
+  std::map<std::string, std::optional<WorkQueue::Time>> fetches_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::control

@@ -79,17 +79,14 @@ Status send_due_deliveries(state::Cluster& cluster, const std::string& webhook_i
 
 }  // namespace
 
-void WebhookDispatcher::tick() {
-  const auto cluster = engine_.borrow_cluster();
-  if (!cluster) return;
-  const auto due = (*cluster)->state().records().select(
+Status start_due_deliveries(Engine& engine, const state::Cluster& cluster) {
+  const auto due = cluster.state().records().select(
       {.kind = kPendingDeliveryKind, .field_below = std::pair("next_attempt_at", state::unix_millis() + 1)});
   std::set<std::string> webhooks;
   for (size_t i = 0; due && i < due->size(); ++i) webhooks.insert((*due)[i].labels.begin(), (*due)[i].labels.end());
   for (const std::string& id : webhooks) {
-    senders_.submit_if_idle(id, [this, id] {
-      const auto own = engine_.borrow_cluster();
-      const Status sent = own ? send_due_deliveries(**own, id) : fail(own.error());
+    engine.start_task({"webhooks", 512}, id, [id](state::Cluster& own) {
+      const Status sent = send_due_deliveries(own, id);
       if (sent) return;
       static LogLimiter failures(1);
       if (failures.admit(sent.error().message))
@@ -98,6 +95,7 @@ void WebhookDispatcher::tick() {
       std::this_thread::sleep_for(kPauseAfterStoreFailure);
     });
   }
+  return due ? Status() : fail(due.error());
 }
 
 Result<std::string> seal_webhook_secret(const state::Cluster& cluster, const Webhook& webhook,

@@ -1,4 +1,4 @@
-// WebhookDispatcher sends the pending deliveries of all webhooks. Only one thread may call tick().
+// Sends the pending deliveries of all webhooks.
 //
 // Each webhook has at most one request in progress, on a thread of its own, so a slow receiver delays no other. The
 // outcome is stored after the request. If helium_control stops in between, the event is sent again.
@@ -9,16 +9,8 @@
 
 namespace helium::control {
 
-class WebhookDispatcher {
- public:
-  explicit WebhookDispatcher(Engine& engine) : engine_(engine) {}
-  // Starts sending for each idle webhook that has a delivery due. Does not wait for receivers.
-  void tick();
-
- private:
-  Engine& engine_;
-  SharedPool senders_{/*max_threads=*/512, /*threads_per_owner=*/1};
-};
+// Starts sending for each idle webhook that has a delivery due. Does not wait for receivers.
+Status start_due_deliveries(Engine& engine, const state::Cluster& cluster);
 
 // Encrypts a signing secret for storage in `webhook`. The caller must hold the cluster lock.
 Result<std::string> seal_webhook_secret(const state::Cluster& cluster, const Webhook& webhook,

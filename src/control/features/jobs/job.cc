@@ -288,16 +288,12 @@ Result<JobRecord> start_job(control::Engine& engine, JobRecord record, Job::Work
     return fail(registered.error());
   }
   const std::shared_ptr<Job> job = std::move(*registered);
-  Result<std::thread> thread = start_thread([job, release_slot, work = std::move(work)] {
-    (void)job->run(work);
-    release_slot();
-  });
-  if (!thread) {
-    (void)job->run([&](Job&) -> Result<json> { return fail(thread.error()); });
-    release_slot();
-    return fail(thread.error());
-  }
-  thread->detach();
+  engine.queue().submit({"jobs", kRunningJobsMax, kRunningJobsPerProject}, to_string(tenant),
+                        [job, release_slot, work = std::move(work)] {
+                          (void)job->run(work);
+                          release_slot();
+                        });
+
   return record;
 }
 

@@ -92,7 +92,7 @@ class Job {
 // requests.
 Status open_jobs(const state::Cluster& cluster);
 
-// Starts `work` on a new thread. Errors: kTooManyRequests if the project or the server runs too many jobs,
+// Starts `work` on the work queue. Errors: kTooManyRequests if the project or the server runs too many jobs,
 // and kNoSpace.
 Result<JobRecord> start_job(control::Engine& engine, JobRecord record, Job::Work work);
 // Returns the job's record after it has ended or `wait` has passed. Errors: kObjectNotFound.

@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "common/state/error_codes.h"
+#include "common/base/threads/thread_pool.h"
 
 namespace helium::jobs {
 namespace {
@@ -38,7 +39,9 @@ class Jobs : public testing::Test {
   std::string dir_ = std::filesystem::temp_directory_path() / "helium-jobs-XXXXXX";
   std::optional<state::Cluster> cluster_;
   const TenantId tenant_ = random_id<TenantId>();
-  control::Engine engine_;
+  control::WorkQueue queue_{{[this](control::WorkQueue::Task task) { threads_.submit(std::move(task)); }}};
+  control::Engine engine_{queue_};
+  ThreadPool threads_{64};
 };
 
 TEST_F(Jobs, AProjectRunsOnlyAFewAtATime) {
