@@ -115,11 +115,10 @@ Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
 }
 
 Result<PageserverConfig> ClusterConfig::find_pageserver(uint64_t id) const {
+  if (const auto found = std::ranges::find(pageservers, id, &PageserverConfig::id); found != pageservers.end())
+    return *found;
   std::vector<std::string> ids;
-  for (const PageserverConfig& pageserver : pageservers) {
-    if (pageserver.id == id) return pageserver;
-    ids.push_back(std::to_string(pageserver.id));
-  }
+  for (const PageserverConfig& pageserver : pageservers) ids.push_back(std::to_string(pageserver.id));
   return fail(ErrorCode::kNotFound, fmt::format("there is no pageserver {}: this cluster has {}", id, join_names(ids)));
 }
 

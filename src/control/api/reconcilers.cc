@@ -71,7 +71,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
 
   add("housekeeping", 1s, run_housekeeping, make_shared<control::Housekeeper>(engine, std::move(on_usage)),
       make_shared<std::string>());
-  add("nodes", 1s, nodes::maintain_nodes);
+  add("nodes", 1s, nodes::maintain_nodes, make_shared<state::Revision>());
   add("derived access", 2s, end_grants_without_source);
   add("old jobs", 2s, remove_old_jobs);
   add("waiting merges", 1s, merges::start_waiting_jobs, &engine);

@@ -19,6 +19,7 @@
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_messages.h"
+#include "control/store/state_files.h"
 
 namespace helium::controller {
 namespace {
@@ -85,12 +86,20 @@ Status send_registration(state::Cluster& cluster, state::NodeId node, const std:
 }  // namespace
 
 Status ComputeWatch::tick(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::ClusterDir dir, state::ClusterDir::locate());
+  control::ComputeNodeRecords records = control::load_compute_nodes(cluster);
   for (const state::NodeConfig& node : cluster.config.nodes) {
     if (!control::may_run_endpoints(node)) continue;
-    engine_.start_task({"node requests"}, fmt::format("poll {}", node.id),
-                       [this, node, &polled = polled_[node.id]](state::Cluster& own) {
-                         if (!poll(own, node, polled)) polled.complete_list.make_due();
-                       });
+    const auto task = [this, dir, node, &polled = polled_[node.id], is_down = records[node.id].is_down,
+                       revision = assignments_revision_] {
+      // A node that counts as down gets no orders, although it may respond to these polls.
+      if (std::exchange(polled.is_down, is_down) && !is_down) polled.complete_list.make_due();
+      if (std::exchange(polled.assignments_revision, revision) != revision || is_down) polled.digest.clear();
+      if (poll(dir, node, polled)) return;
+      polled.digest.clear();
+      polled.complete_list.make_due();
+    };
+    engine_.queue().submit_if_idle({"node polls", SIZE_MAX}, std::to_string(node.id), task);
   }
   HELIUM_TRY(find_changed_registrations(cluster));
   const MutexLock lock(mutex_);
@@ -107,12 +116,10 @@ std::optional<std::map<int, std::string>> ComputeWatch::platforms_of(state::Node
   return platforms_.contains(node) ? std::optional(platforms_.at(node)) : std::nullopt;
 }
 
-Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node, PolledNode& polled) {
-  // A node that counts as down gets no orders, although it may respond to these polls.
-  const bool is_down = control::load_compute_nodes(cluster)[node.id].is_down;
-  if (std::exchange(polled.is_down, is_down) && !is_down) polled.complete_list.make_due();
-  const bool is_complete = polled.complete_list.is_due();
-  HELIUM_ASSIGN(const node::ComputeReply reply, control::list_computes_on(cluster, node, is_complete));
+// While nothing changes, this is one small request, and it does not read the state.
+Status ComputeWatch::poll(const state::ClusterDir& dir, const state::NodeConfig& node, PolledNode& polled) {
+  const bool is_complete = (polled.has_changed || polled.digest.empty()) && polled.complete_list.is_due();
+  HELIUM_ASSIGN(const node::ComputeReply reply, control::list_computes_on(dir, node, is_complete, polled.digest));
   const bool has_restarted = reply.instance != polled.instance;
   if (has_restarted && !is_complete) return fail(ErrorCode::kUnavailable, "the node has restarted");
   if (is_complete) polled.complete_list.on_scanned(reply.computes.size());
@@ -120,8 +127,20 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
     const MutexLock lock(mutex_);
     platforms_[node.id] = reply.platforms;
   }
+  if (!is_complete && reply.digest == polled.digest) return {};
+  polled.digest = reply.digest;
+  polled.has_changed = !is_complete;
   // The assignments are read after the list. An order is stored before it is sent, so they cover every valid compute.
-  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
+  Status first_error = compare_with_assignments(*cluster, node, reply, polled);
+  if (is_complete) keep_first_error(first_error, control::renew_compute_tokens(*cluster, node.id, reply.computes));
+  return first_error;
+}
+
+// Clears PolledNode::digest if the next poll must look again.
+Status ComputeWatch::compare_with_assignments(state::Cluster& cluster, const state::NodeConfig& node,
+                                              const node::ComputeReply& reply, PolledNode& polled) {
+  const bool has_restarted = reply.instance != polled.instance;
   Status first_error;
   std::set<std::string> running;
   std::map<std::string, int64_t> imported = std::exchange(polled.settings_written_ns, {});
@@ -149,29 +168,37 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
             needs_start && !is_being_suspended(cluster, each) && starts_with_its_node(cluster, each.name);
       }));
     }
+    if (listed.is_running && !assignment->is_running) polled.digest.clear();
     if (listed.is_running) running.insert(listed.name);
     // An endpoint may have run and suspended while no leader was watching.
     if (!listed.is_running && !has_restarted) continue;
     if (imported[listed.name] == listed.settings_written_ns ||
         (endpoint && control::import_system_settings(cluster, *endpoint)))
       polled.settings_written_ns[listed.name] = listed.settings_written_ns;
+    else
+      polled.digest.clear();
   }
   HELIUM_ASSIGN(const std::vector<Assignment> active, control::active_assignments_on(cluster, node.id));
   for (const Assignment& each : active) {
-    if (each.is_running && !running.contains(each.name)) (void)handle_stop(cluster, each);  // It is repeated.
+    if (!each.is_running || running.contains(each.name)) continue;
+    (void)handle_stop(cluster, each);
+    polled.digest.clear();
   }
-  if (is_complete) keep_first_error(first_error, control::renew_compute_tokens(cluster, node.id, reply.computes));
-  if (is_complete) polled.instance = reply.instance;
+  polled.instance = reply.instance;
   return first_error;
 }
 
 Status ComputeWatch::find_changed_registrations(state::Cluster& cluster) {
   HELIUM_ASSIGN(const state::RecordChanges changes,
-                cluster.state().records().changes_since(
-                    revision_, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind}));
+                cluster.state().records().changes_since(revision_,
+                                                        {state::kTenantKind, state::kTimelineKind, state::kEndpointKind,
+                                                         control::kAssignmentKind, state::kFileKind}));
   HELIUM_TRY(cluster.refresh());
+  if (changes.is_complete || !changes.written.empty() || !changes.removed.empty())
+    assignments_revision_ = changes.revision;
   std::set<TenantTimelineId> changed;  // An id without a timeline stands for the whole tenant.
   for (const state::Document& document : changes.written) {
+    if (document.kind == control::kAssignmentKind || document.kind == state::kFileKind) continue;
     const TenantId tenant = parse_tenant_id(document.owner).value_or(TenantId());
     if (document.kind == state::kTenantKind || changes.is_complete) {
       changed.insert({tenant, {}});

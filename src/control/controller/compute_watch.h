@@ -12,6 +12,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/slow_scan.h"
 #include "control/core/operations/engine.h"
+#include "node/endpoints/compute_messages.h"
 
 namespace helium::controller {
 
@@ -30,15 +31,21 @@ class ComputeWatch {
   struct PolledNode {
     std::string instance;
     bool is_down = false;
+    std::string digest;                        // That of the last list which left nothing to do.
+    state::Revision assignments_revision = 0;  // At the last poll.
+    bool has_changed = true;  // True if the node or an assignment has changed since the last complete list.
     SlowScan complete_list{std::chrono::seconds(30)};
     std::map<std::string, int64_t> settings_written_ns;  // By endpoint, at the last import.
   };
 
-  Status poll(state::Cluster& cluster, const state::NodeConfig& node, PolledNode& polled);
+  Status poll(const state::ClusterDir& dir, const state::NodeConfig& node, PolledNode& polled);
+  Status compare_with_assignments(state::Cluster& cluster, const state::NodeConfig& node,
+                                  const node::ComputeReply& reply, PolledNode& polled);
   Status find_changed_registrations(state::Cluster& cluster);
   void send_registrations(state::Cluster& cluster, state::NodeId node);
 
   state::Revision revision_ = 0;
+  state::Revision assignments_revision_ = 0;  // It is at least that of the last change of what a list is compared with.
   std::map<state::NodeId, PolledNode> polled_;
 
   mutable Mutex mutex_;

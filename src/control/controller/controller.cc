@@ -162,9 +162,8 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   const bool is_still_settled = settled_ && !plan_state_.has_changed && settled_->survey == survey &&
                                 settled_->policy == policy && placement::has_stayed_healthy(*view_, daemons);
   // Without a network, the operator decides which storage daemons there are, and what is on them.
-  Status first_error = !cluster.config.has_network() || (is_still_settled && !replanning_.is_due())
-                           ? Status()
-                           : place_storage(cluster, daemons, policy, survey);
+  Status first_error =
+      !cluster.config.has_network() || is_still_settled ? Status() : place_storage(cluster, daemons, policy, survey);
 
   placement::PlacementStatus status = storage_status_;
   status.revision = revision;
@@ -212,7 +211,7 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   const bool is_settled =
       first_error && storage_status_.is_settled && stored_jobs_.empty() && !history_.delays_any_move(now);
   settled_ = is_settled ? std::optional(SettledPlan{policy, survey}) : std::nullopt;
-  replanning_.on_scanned(view.timelines.size());
+
   view_ = std::make_shared<const placement::ClusterView>(std::move(view));
   return first_error;
 }

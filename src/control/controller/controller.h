@@ -119,7 +119,6 @@ class Controller {
   std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(jobs_mutex_);
   placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);
   std::optional<SettledPlan> settled_ GUARDED_BY(jobs_mutex_);
-  SlowScan replanning_ GUARDED_BY(jobs_mutex_){std::chrono::minutes(1)};
 };
 
 }  // namespace helium::controller

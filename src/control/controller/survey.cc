@@ -19,12 +19,11 @@ placement::MemberView::Copy to_member_copy(clients::WalCopy::State state) {
 
 Listings Surveyor::request_listings(const state::ClusterConfig& config, const std::set<uint64_t>& safekeepers) {
   std::erase_if(listings_, [&](const auto& each) { return !safekeepers.contains(each.first); });
-  const bool is_complete = complete_listings_.is_due();
-  if (is_complete) complete_listings_.on_scanned(survey_->size());
+
   std::map<uint64_t, std::future<bool>> requests;
   for (const uint64_t id : safekeepers) {
     if (config.find_safekeeper(id) == nullptr) continue;
-    if (is_complete) listings_[id].cursor = clients::SafekeeperListing().cursor;
+
     requests[id] = std::async(&clients::SafekeeperListing::update, &listings_[id], std::cref(config), id);
   }
   Listings responses;

@@ -7,7 +7,6 @@
 #include <memory>
 #include <set>
 
-#include "common/base/threads/slow_scan.h"
 #include "control/clients/safekeeper_listing.h"
 #include "control/controller/records.h"
 
@@ -45,7 +44,7 @@ class Surveyor {
   TimelineSurvey examine(const TenantTimelineId& id, const state::TimelineConfig& timeline, const Listings& listings);
 
   std::map<uint64_t, clients::SafekeeperListing> listings_;
-  SlowScan complete_listings_{std::chrono::minutes(1)};
+
   std::set<uint64_t> responding_;                // The safekeepers of the previous survey.
   std::set<TenantTimelineId> due_again_;         // Their result can change although no safekeeper reports a change.
   std::map<TenantTimelineId, Lsn> commit_lsns_;  // The highest one that a member knew at the previous survey.

@@ -282,8 +282,9 @@ bool should_hand_over_leadership(control::Engine& engine, const NodeReports& rep
   });
 }
 
-Status maintain_nodes(const state::Cluster& cluster) {
-  HELIUM_TRY(state::publish_trust(cluster));
+Status maintain_nodes(state::Revision& published, const state::Cluster& cluster) {
+  if (published != cluster.state().loaded_revision()) HELIUM_TRY(state::publish_trust(cluster));
+  published = cluster.state().loaded_revision();
   return remove_expired_join_tokens(cluster);
 }
 

@@ -13,7 +13,8 @@ void add_node_routes(http::Server& server, control::Engine& engine, NodeReports&
 
 // Makes the credentials list the nodes of the configuration, in case a process has died between changing the one and
 // the other, and deletes expired join tokens. Call it periodically.
-Status maintain_nodes(const state::Cluster& cluster);
+// `published` is the revision of the state that the credentials reflect.
+Status maintain_nodes(state::Revision& published, const state::Cluster& cluster);
 
 // Returns true if this node is draining or stopping, and the control plane of another node that is not draining is
 // healthy.

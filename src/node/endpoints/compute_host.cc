@@ -249,7 +249,7 @@ std::map<int, std::string> describe_pg_platforms(const state::ClusterDir& cluste
   return platforms;
 }
 
-Result<ComputeReply> list_saved_assignments(const state::ClusterDir& cluster, bool is_complete) {
+ComputeReply list_saved_assignments(const state::ClusterDir& cluster, bool is_complete) {
   static const std::string kProcess = hex(random_id_bytes());
   ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
   for (const std::string& name : is_complete ? saved_assignment_names(cluster) : list_launch_markers(cluster)) {
@@ -291,7 +291,7 @@ Result<ComputeReply> execute_compute_order(const state::ClusterDir& cluster, con
   if (order.needs_sandbox && !cluster.config.isolation.enabled)
     return fail(ErrorCode::kUnavailable, "the endpoint's node has not turned on sandboxes yet", "Try again.");
   using enum ComputeAction;
-  if (order.action == kList) return list_saved_assignments(cluster, order.is_complete);
+  if (order.action == kList) return without_known_computes(list_saved_assignments(cluster, order.is_complete), order);
   if (order.action == kMeasure) {
     HELIUM_ASSIGN(const limits::MachineLoad load, measure_own_machine(cluster));
     return ComputeReply{.data = encode_machine_load(load)};

@@ -3,6 +3,7 @@
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "node/daemons/node_messages.h"
+#include "common/auth/credentials.h"
 
 namespace helium::wire {
 HELIUM_FIELDS(ComputeUnits, min, max)
@@ -52,6 +53,16 @@ Result<limits::MachineLoad> decode_machine_load(std::string_view text) try {
   return parse_json(text, check_range).get<limits::MachineLoad>();
 } catch (const std::exception&) {
   return fail(ErrorCode::kInvalid, "the measurements of a node are malformed");
+}
+
+ComputeReply without_known_computes(ComputeReply list, const ComputeOrder& order) {
+  std::ranges::sort(list.computes, {}, &ListedCompute::name);
+  std::string text = list.instance;
+  for (const ListedCompute& each : list.computes)
+    if (each.is_running) text += encode_message(each);
+  list.digest = auth::token_digest(text);
+  if (!order.is_complete && list.digest == order.known_digest) list.computes.clear();
+  return list;
 }
 
 }  // namespace helium::node

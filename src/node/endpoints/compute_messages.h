@@ -51,10 +51,11 @@ struct ComputeOrder {
   bool is_complete = false;        // kList. If false, only running endpoints are listed.
   bool needs_sandbox = false;      // kStart. A node refuses the order until its configuration says so too.
   std::optional<int64_t> epoch{};  // That of the sender, if it is an elected leader. See LeaderEpochs.
+  std::string known_digest{};      // kList. The digest of the last list that the leader has processed.
 };
 HELIUM_FIELDS(ComputeOrder, action, name, start_number, first_start, registration, credentials, system_settings, flags,
               pid, log_offset, method, path, body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
-              retains_roles, is_complete, needs_sandbox, epoch)
+              retains_roles, is_complete, needs_sandbox, epoch, known_digest)
 
 struct ListedCompute {
   std::string name;
@@ -77,8 +78,13 @@ struct ComputeReply {
   std::map<int, std::string> platforms{};  // A complete kList. The result of describe_pg_platform() by major version.
   std::string instance{};                  // kList. Changes when the node restarts, or kills a compute by itself.
   std::string data{};                      // kState, kCall, kRead, kMeasure. Any bytes.
+  std::string digest{};                    // kList. It identifies `instance` and the running computes.
 };
-HELIUM_FIELDS(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms, computes, platforms, instance)
+HELIUM_FIELDS(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms, computes, platforms, instance,
+              digest)
+
+// Sets the digest of a list, and leaves out its computes if the leader knows them.
+ComputeReply without_known_computes(ComputeReply list, const ComputeOrder& order);
 
 // A reply is one line of JSON, followed by `data`. An error keeps its code and all its texts.
 std::string encode_compute_reply(const Result<ComputeReply>& reply);

@@ -61,7 +61,7 @@ Result<node::ComputeReply> post_compute_order(const state::NodeConfig& node, con
   return node::decode_compute_reply(*body);
 }
 
-node::ComputeOrder with_epoch(const state::Cluster& cluster, node::ComputeOrder order) {
+node::ComputeOrder with_epoch(const state::ClusterDir& cluster, node::ComputeOrder order) {
   if (const int64_t epoch = state::etcd::shared_epoch(cluster.dir()); epoch != 0) order.epoch = epoch;
   return order;
 }
@@ -101,11 +101,13 @@ Result<node::ComputeReply> send_compute_order(const state::Cluster& cluster, sta
   return reply.get();
 }
 
-Result<node::ComputeReply> list_computes_on(const state::Cluster& cluster, const state::NodeConfig& node,
-                                            bool is_complete) {
-  return post_compute_order(node, node::node_agent_address(cluster, node),
-                            with_epoch(cluster, {.action = node::ComputeAction::kList, .is_complete = is_complete}),
-                            kComputeQueryTimeout);
+Result<node::ComputeReply> list_computes_on(const state::ClusterDir& cluster, const state::NodeConfig& node,
+                                            bool is_complete, const std::string& known_digest) {
+  return post_compute_order(
+      node, node::node_agent_address(cluster, node),
+      with_epoch(cluster,
+                 {.action = node::ComputeAction::kList, .is_complete = is_complete, .known_digest = known_digest}),
+      kComputeQueryTimeout);
 }
 
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const node::LaunchedCompute& compute) {

@@ -29,8 +29,8 @@ Result<node::ComputeReply> send_compute_order(const state::Cluster& cluster, sta
                                               const node::ComputeOrder& order, Timeout timeout = kComputeQueryTimeout);
 // Sends a kList to helium_node, even if the node is known to be down. That also tells the node that a control plane is
 // at work, so that it leaves wakes to it.
-Result<node::ComputeReply> list_computes_on(const state::Cluster& cluster, const state::NodeConfig& node,
-                                            bool is_complete);
+Result<node::ComputeReply> list_computes_on(const state::ClusterDir& cluster, const state::NodeConfig& node,
+                                            bool is_complete, const std::string& known_digest = "");
 
 // Waits until PostgreSQL accepts connections.
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const node::LaunchedCompute& compute);

@@ -331,7 +331,9 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, const L
       if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, launch.storage));
       if (endpoint.is_primary() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
       print_line("Starting postgres at '{}'", node::direct_uri(cluster, endpoint));
-      for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
+      // A client that waits for a wake would not see the notices, and they cost a round trip.
+      if (!prints_to_log())
+        for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
       if (endpoint.is_primary()) notify_standbys(cluster, endpoint);
       return {};
     }
