@@ -25,6 +25,7 @@
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "common/http/transport.h"
 
 namespace helium::http {
 namespace {
@@ -149,6 +150,7 @@ Result<auth::Channel> connect_to_server(const auth::ClientToken& pass, const Hos
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout,
                                   ConnectionUse connection) {
+  if (simulated_transport != nullptr) return (*simulated_transport)(server, method, path, body);
   auth::IdleChannels* const idle =
       method == "GET" || connection == ConnectionUse::kMayReuse ? idle_connections.load() : nullptr;
   const bool is_trusted = pass.server_uid == ::geteuid() || pass.server_uid == uid_t{0} ||

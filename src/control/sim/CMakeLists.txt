@@ -1,1 +1,1 @@
-add_component(control_sim UNOPTIMIZED PRECOMPILED control DEPS core)
+add_component(control_sim UNOPTIMIZED PRECOMPILED control DEPS api)

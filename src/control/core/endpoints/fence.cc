@@ -14,6 +14,11 @@ namespace {
 
 constexpr Timeout kFenceTimeout = std::chrono::seconds(10);
 
+Result<Lsn> win_election(walclient::WalProposer::Options options) {
+  HELIUM_ASSIGN(const auto elected, walclient::WalProposer(std::move(options)).elect(kFenceTimeout));
+  return elected.start_lsn;
+}
+
 bool has_primary_process(const state::Cluster& cluster, const TenantTimelineId& id) {
   return node::is_primary_lock_held(cluster, id.timeline) ||
          std::ranges::any_of(running_among(cluster, endpoints_on(cluster, id)), &Endpoint::is_primary);
@@ -33,12 +38,14 @@ Status fence_timeline(const state::Cluster& cluster, const TenantTimelineId& id)
     if (const state::SafekeeperConfig* safekeeper = cluster.config.find_safekeeper(member))
       options.safekeepers.push_back({member, cluster.config.direct_address(*safekeeper).pg()});
   }
+  FenceToken token;
   if (cluster.config.auth) {
-    HELIUM_ASSIGN(FenceToken token, issue_fence_token(cluster, id));
+    HELIUM_ASSIGN(token, issue_fence_token(cluster, id));
     options.token = std::move(token.token);
     options.earlier.owned = wire::TermRange::of_start(token.start_number);
   }
-  Result<walclient::WalProposer::Elected> elected = walclient::WalProposer(std::move(options)).elect(kFenceTimeout);
+  const Result<Lsn> elected =
+      simulated_election ? simulated_election(id, token.start_number) : win_election(std::move(options));
   if (!elected)
     return fail(Error{
         .code = ErrorCode::kTimeout,
@@ -46,7 +53,7 @@ Status fence_timeline(const state::Cluster& cluster, const TenantTimelineId& id)
         .detail = elected.error().full_text(),
         .hint = "A fence needs a majority of the safekeepers. Run 'helium doctor'."});
   print_progress("the primary of branch '{}' is still running, and was fenced at {}: it can commit nothing more",
-                 timeline->branch_name, to_string(elected->start_lsn));
+                 timeline->branch_name, to_string(*elected));
   return {};
 }
 

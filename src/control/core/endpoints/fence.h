@@ -18,4 +18,7 @@ Status fence_timeline(const state::Cluster& cluster, const TenantTimelineId& id)
 // true if there was such a primary.
 Result<bool> fence_remaining_primaries(const state::Cluster& cluster, const TenantTimelineId& id);
 
+// A simulation sets this function. It then replaces the election of a fence, and returns the end of the WAL.
+inline Result<Lsn> (*simulated_election)(const TenantTimelineId& id, uint64_t start_number) = nullptr;
+
 }  // namespace helium::control
