@@ -8,7 +8,7 @@
 #include <cstdlib>
 #include <functional>
 
-#include "cli/commands/commands.h"
+#include "control/admin/commands.h"
 #include "cli/relative_time.h"
 #include "node/daemons/daemons.h"
 

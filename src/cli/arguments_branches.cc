@@ -1,6 +1,5 @@
 // Declares the commands for tenants and branches, and their options.
 #include "cli/arguments.h"
-#include "cli/commands/transfer.h"
 #include "cli/prompt.h"
 #include "cli/remote/admin_command.h"
 
@@ -82,39 +81,6 @@ void add_timeline_commands(CommandLine& line) {
   command->add_option("name", rebuild_branch_name, "Name of the branch.")->required();
   add_project_option(command, tenant_id);
   set_action(line, command, HELIUM_ADMIN_ACTION(rebuild_timeline, rebuild_branch_name, tenant_id));
-}
-
-void add_transfer_commands(CommandLine& line) {
-  CLI::App& timeline = *line.app.get_subcommand("timeline");
-  static ImportOptions import_options;
-  CLI::App* command = add_command(timeline, "import",
-                                  "Import an existing PostgreSQL cluster as a new branch. See "
-                                  "docs/guides/import-export.md.");
-  CLI::Option* from = command->add_option("--from", import_options.from,
-                                          "Path of the source: the data directory of a stopped server, or a base "
-                                          "backup (its directory or its base.tar).");
-  not_empty(command->add_option("--from-server", import_options.from_server,
-                                "Connection string of a running server to import: 'host=HOST port=PORT "
-                                "user=USER', or a URI."))
-      ->excludes(not_empty(from));
-  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")
-      ->capture_default_str();
-  add_project_option(command, import_options.tenant_id);
-  command->callback([&line] {
-    if (import_options.from.empty() && import_options.from_server.empty())
-      throw CLI::RequiredError("--from or --from-server");
-    line.action = [] { return import_timeline(import_options); };
-  });
-
-  static ExportOptions export_options;
-  command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
-  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))
-      ->required();
-  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))
-      ->capture_default_str();
-  add_point_in_time_options(command, "--lsn", export_options.moment);
-  add_project_option(command, export_options.tenant_id);
-  command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
 }
 
 void add_history_commands(CommandLine& line) {
@@ -226,23 +192,6 @@ void add_lifecycle_commands(CommandLine& line) {
   add_deletion_flag(command);
   command->add_option("--project,--tenant-id,tenant_id", id, "Name or ID of the project.")->required();
   set_action(line, command, HELIUM_ADMIN_ACTION(delete_tenant, id, confirmation()));
-}
-
-void add_layer_commands(CommandLine& line) {
-  static std::string tenant_id;
-  CLI::App* command = add_command(admin_group(line), "fsck",
-                                  "Read and check all of a tenant's layer files in the object store. The cluster "
-                                  "does not need to be running.");
-  add_project_option(command, tenant_id);
-  command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
-
-  static std::vector<std::string> files;
-  static bool with_entries = false;
-  command = add_command(*add_group(admin_group(line), "layer", "Inspect the pageserver's layer files."), "dump",
-                        "Print and check the contents of layer files or timeline index files.");
-  command->add_option("file", files, "Paths of the layer files or index files.")->required();
-  command->add_flag("-e,--entries", with_entries, "Also list every entry with its key, LSN, kind and size.");
-  command->callback([&line] { line.action = [] { return dump_layers(files, with_entries); }; });
 }
 
 void add_verify_command(CommandLine& line) {

@@ -138,7 +138,7 @@ void add_endpoint_commands(CommandLine& line) {
     if (!timing) return HELIUM_CALL(api, start_endpoint, name, take_over, cache_options);
     if (api.is_remote())
       return fail(ErrorCode::kInvalid, "--timing reads the endpoint's logs, so it works only on the server");
-    return start_endpoint_with_timing(name, take_over, cache_options);
+    return local_cluster.start_endpoint_with_timing(name, take_over, cache_options);
   };
   set_action(line, command, {start}, [] {
     if (name.empty() && !all) throw CLI::RequiredError("name");

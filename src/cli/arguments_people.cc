@@ -4,8 +4,6 @@
 #include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "control/features/people/sso.h"
-#include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {
@@ -13,11 +11,7 @@ namespace {
 admin::PeopleOptions people_options;
 
 Status open_console(const ApiClient& api) {
-  if (!api.is_remote()) {
-    HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-    const auto is_running = [](const node::Daemon& each) { return node::find_daemon(each).has_value(); };
-    if (!std::ranges::all_of(node::front_daemons(cluster), is_running)) HELIUM_TRY(start_cluster(true));
-  }
+  if (!api.is_remote()) HELIUM_TRY(local_cluster.start_unless_running());
   return HELIUM_CALL(api, print_console_link, people_options);
 }
 

@@ -40,7 +40,8 @@ SEARCHES = [
 
 # Only the long tests build these programs for ASan. No sanitized daemon or fuzzer needs the components in the first line.
 # The others manage the cluster, and the default check runs them in the sanitized control plane.
-LONG_UNDER_ASAN = {"cli_test", "restore_test", "sim_test", "control_sim_test", "diff_schema_test", "diff_rows_test", "diff_merge_test",
+LONG_UNDER_ASAN = {"cli_test", "cli_offline_test",
+                   "restore_test", "sim_test", "control_sim_test", "diff_schema_test", "diff_rows_test", "diff_merge_test",
                    "state_test", "store_test", "election_test",
                    "node_test", "clients_test", "core_test", "nodes_test", "placement_test", "controller_test"}
 

@@ -5,7 +5,7 @@
 #include <cstdlib>
 
 #include "common/base/text/percent_encoding.h"
-#include "control/store/suggest.h"
+#include "common/state/suggest.h"
 
 namespace helium::cli {
 namespace {

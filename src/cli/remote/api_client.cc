@@ -43,11 +43,7 @@ Result<ApiClient> ApiClient::for_context(const std::string& name) {
   return ApiClient();
 }
 
-std::string ApiClient::default_project() const {
-  if (remote_) return default_project_;
-  const Result<state::Cluster> cluster = state::Cluster::open();
-  return cluster && cluster->config.default_tenant ? to_string(*cluster->config.default_tenant) : "";
-}
+std::string ApiClient::default_project() const { return remote_ ? default_project_ : local_cluster.default_project(); }
 
 Result<ApiClient> ApiClient::for_server(const Context& context) {
   HELIUM_ASSIGN(const ServerUrl url, parse_server_url(context.url));
@@ -63,7 +59,7 @@ Result<ApiClient> ApiClient::for_server(const Context& context) {
 
 Result<http::Response> ApiClient::send(const std::string& method, const std::string& path,
                                        const std::string& body) const {
-  if (!remote_) return call_control_daemon(method, path, body, std::exchange(if_stopped, IfStopped::kFail));
+  if (!remote_) return local_cluster.send(method, path, body, std::exchange(if_stopped, IfStopped::kFail));
   Result<http::Response> response = http::request_remote(*remote_, method, path, body, kApiResponseTimeout);
   if (response) return response;
   const Error& error = response.error();

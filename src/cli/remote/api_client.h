@@ -8,9 +8,21 @@
 
 #include "cli/remote/contexts.h"
 #include "common/http/remote_client.h"
-#include "cli/remote/local_server.h"
+#include "common/http/client.h"
+#include "control/admin/commands.h"
 
 namespace helium::cli {
+
+enum class IfStopped { kStart, kFail };
+
+// The cluster on this machine. The program sets these to functions of offline/ before it runs a command.
+inline struct LocalCluster {
+  Result<http::Response> (*send)(std::string_view method, const std::string& target, const std::string& body,
+                                 IfStopped if_stopped) = nullptr;
+  std::string (*default_project)() = nullptr;
+  Status (*start_endpoint_with_timing)(const std::string& name, bool takes_over, control::CacheStartOptions) = nullptr;
+  Status (*start_unless_running)() = nullptr;
+} local_cluster;
 
 class ApiClient {
  public:

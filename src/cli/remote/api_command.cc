@@ -2,6 +2,7 @@
 
 #include "common/base/output.h"
 #include "control/admin/text.h"
+#include "common/state/table.h"
 
 namespace helium::cli {
 
@@ -75,7 +76,7 @@ Status print_result(const nlohmann::json& value, const std::string& text) {
 
 Status print_rows(const nlohmann::json& value, const std::vector<std::string>& header,
                   const std::vector<std::vector<std::string>>& rows) {
-  std::string table = admin::format_table(header, rows);
+  std::string table = state::format_table(header, rows);
   table.pop_back();
   return print_result(value, table);
 }

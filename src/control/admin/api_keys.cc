@@ -14,6 +14,7 @@
 #include "control/features/people/audit_log.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/front.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -104,7 +105,7 @@ Status list_keys(state::Cluster& cluster, bool as_json) {
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    print_to(stdout, "{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
+    print_to(stdout, "{}", state::format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
   return {};
 }
 

@@ -28,6 +28,7 @@
 #include "common/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/agents.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -427,7 +428,7 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
   } else {
     std::vector<std::string> header{"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"};
     if (cluster.config.has_network()) header.insert(header.begin() + 1, "NODE");
-    print_to(stdout, "{}", format_table(header, rows));
+    print_to(stdout, "{}", state::format_table(header, rows));
   }
   return {};
 }

@@ -8,6 +8,7 @@
 #include "control/core/computes/node_calls.h"
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -92,7 +93,7 @@ void print_backpressure(json& pressure) {
     rows.push_back({name, display_value(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]),
                     display_size(lag["hard_bytes"])});
   }
-  print_to(stdout, "\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
+  print_to(stdout, "\n{}", state::format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
 }
 
 void print_position(json& status) {

@@ -7,7 +7,7 @@
 #include "control/admin/commands.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "common/state/names.h"
-#include "control/store/suggest.h"
+#include "common/state/suggest.h"
 
 namespace helium::admin {
 namespace {

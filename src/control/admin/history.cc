@@ -9,6 +9,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/hidden_snapshots.h"
 #include "common/state/notice.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -154,9 +155,9 @@ Status show_sizes(state::Cluster& cluster, const BranchSelector& selector, bool 
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    print_to(
-        stdout, "{}",
-        format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
+    print_to(stdout, "{}",
+             state::format_table(
+                 {"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
 }
 

@@ -25,6 +25,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/replica.h"
 #include "common/state/notice.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -182,7 +183,7 @@ std::string nodes_as_table(const controller::NodeOverview& overview) {
                     each.describe_state()});
     if (releases.size() > 1 && !each.release().empty()) rows.back().back() += ", release " + each.release();
   }
-  return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "RUNNING", "STATE"}, rows);
+  return state::format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "RUNNING", "STATE"}, rows);
 }
 
 Status list_nodes(state::Cluster& cluster, bool as_json) {

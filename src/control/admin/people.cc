@@ -9,6 +9,7 @@
 #include "control/features/people/invitations.h"
 #include "control/features/people/sessions.h"
 #include "control/features/people/sso.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -67,7 +68,7 @@ Status list_users(state::Cluster& cluster, const PeopleOptions& options) {
                     {"roles", roles}});
   }
   print_to(stdout, "{}",
-           options.as_json ? list.dump(2) + "\n" : format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
+           options.as_json ? list.dump(2) + "\n" : state::format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
   return {};
 }
 
@@ -131,7 +132,7 @@ Status list_organizations(state::Cluster& cluster, const PeopleOptions& options)
     rows.push_back({each.id, each.name, std::to_string(projects)});
     list.push_back({{"id", each.id}, {"name", each.name}, {"projects", projects}});
   }
-  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "NAME", "PROJECTS"}, rows));
+  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : state::format_table({"ID", "NAME", "PROJECTS"}, rows));
   return {};
 }
 

@@ -20,6 +20,7 @@
 #include "control/core/hidden_snapshots.h"
 #include "common/state/postgres_builds.h"
 #include "common/state/notice.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -146,7 +147,7 @@ Status list_tenants(state::Cluster& cluster, bool as_json) {
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    print_to(stdout, "{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
+    print_to(stdout, "{}", state::format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
     for (const auto& [id, problem] : tenant_problems)
       print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   }

@@ -13,12 +13,6 @@ const char* status_suffix(const TreeEntry& entry) {
   return entry.is_unfinished ? "  (unfinished: 'helium start' completes it)" : entry.is_archived ? "  (archived)" : "";
 }
 
-// Returns the width of the text on a terminal, counted as the bytes that are not UTF-8 continuation bytes.
-size_t display_width(const std::string& text) {
-  return static_cast<size_t>(
-      std::ranges::count_if(text, [](char c) { return (static_cast<unsigned char>(c) & 0xC0) != 0x80; }));
-}
-
 void print_subtree(const std::vector<TreeEntry>& entries, const TreeEntry& entry, const std::string& indent,
                    std::string& out) {
   std::vector<const TreeEntry*> children;
@@ -34,29 +28,6 @@ void print_subtree(const std::vector<TreeEntry>& entries, const TreeEntry& entry
 }
 
 }  // namespace
-
-std::string format_table(const std::vector<std::string>& header, const std::vector<std::vector<std::string>>& rows) {
-  std::vector<size_t> widths;
-  for (const std::string& cell : header) widths.push_back(display_width(cell));
-  for (const auto& row : rows) {
-    CHECK(row.size() == header.size());
-    for (size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], display_width(row[i]));
-  }
-  std::string out;
-  const auto print_row = [&](const std::vector<std::string>& row) {
-    std::string line;
-    for (size_t i = 0; i < row.size(); ++i) {
-      line += i == 0 ? " " : "  ";
-      line += row[i];
-      line.append(widths[i] - display_width(row[i]), ' ');
-    }
-    line.erase(line.find_last_not_of(' ') + 1);
-    out += line + "\n";
-  };
-  print_row(header);
-  for (const auto& row : rows) print_row(row);
-  return out;
-}
 
 std::string format_timeline_tree(const std::vector<TreeEntry>& entries) {
   std::string out;

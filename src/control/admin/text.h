@@ -1,4 +1,4 @@
-// Formats tables and the tree of branches as text. Does no I/O.
+// Formats the tree of branches as text. Does no I/O.
 
 #pragma once
 
@@ -10,10 +10,6 @@
 #include "common/base/lsn.h"
 
 namespace helium::admin {
-
-// Formats a table whose columns are as wide as their widest cell. There is one space before the first column, two
-// between columns, and none at the end of a line. Every row must have as many cells as the header.
-std::string format_table(const std::vector<std::string>& header, const std::vector<std::vector<std::string>>& rows);
 
 struct TreeEntry {
   std::string name;

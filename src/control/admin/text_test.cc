@@ -3,6 +3,7 @@
 #include "control/admin/text.h"
 
 #include <gtest/gtest.h>
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -15,17 +16,17 @@ TimelineId id_of(uint8_t last) {
 std::string zeros_and(const char* last) { return std::string(30, '0') + last; }
 
 TEST(Table, ColumnsAreAsWideAsTheirWidestCell) {
-  EXPECT_EQ(
-      format_table({"ENDPOINT", "LSN", "STATUS"}, {{"main", "0/16B5BA8", "running"}, {"migration_check", "-", ""}}),
-      " ENDPOINT         LSN        STATUS\n"
-      " main             0/16B5BA8  running\n"
-      " migration_check  -\n");
+  EXPECT_EQ(state::format_table({"ENDPOINT", "LSN", "STATUS"},
+                                {{"main", "0/16B5BA8", "running"}, {"migration_check", "-", ""}}),
+            " ENDPOINT         LSN        STATUS\n"
+            " main             0/16B5BA8  running\n"
+            " migration_check  -\n");
 }
 
-TEST(Table, WithoutRowsIsItsHeader) { EXPECT_EQ(format_table({"A", "B"}, {}), " A  B\n"); }
+TEST(Table, WithoutRowsIsItsHeader) { EXPECT_EQ(state::format_table({"A", "B"}, {}), " A  B\n"); }
 
 TEST(Table, CountsCharactersNotBytes) {
-  EXPECT_EQ(format_table({"N", "X"}, {{"żółw", "1"}, {"abcd", "2"}}), " N     X\n żółw  1\n abcd  2\n");
+  EXPECT_EQ(state::format_table({"N", "X"}, {{"żółw", "1"}, {"abcd", "2"}}), " N     X\n żółw  1\n abcd  2\n");
 }
 
 TEST(TimelineTree, ShowsOneBranchAsTheTourDoes) {

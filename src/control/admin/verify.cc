@@ -20,6 +20,7 @@
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "common/state/notice.h"
+#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {
@@ -169,7 +170,7 @@ void print_records(const json& state) {
   print_line("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:",
              count_text(records, "records_read"), state["from_lsn"].get<std::string>(),
              state["to_lsn"].get<std::string>());
-  print_to(stdout, "{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
+  print_to(stdout, "{}", state::format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
   if (records.value("compared", uint64_t{0}) == 0)
     print_line(
         "This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
@@ -183,7 +184,7 @@ void print_pages(const json& state) {
   for (const auto& [dir, count] : pages["slru"].items()) rows.push_back({dir, count.dump()});
   print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(),
              count_text(pages, "differences"));
-  print_to(stdout, "{}", format_table({"FORK", "PAGES"}, rows));
+  print_to(stdout, "{}", state::format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
 
@@ -194,7 +195,7 @@ void print_compute(const json& report, const std::string& name) {
   print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name,
              report["lsn"].get<std::string>(), count_text(report, "differences"),
              count_text(report, "fork_sizes_compared"));
-  print_to(stdout, "{}", format_table({"FORK", "PAGES"}, rows));
+  print_to(stdout, "{}", state::format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
 

@@ -16,7 +16,7 @@
 #include "common/state/names.h"
 #include "common/state/notice.h"
 #include "common/state/postgres_builds.h"
-#include "control/store/suggest.h"
+#include "common/state/suggest.h"
 #include "common/state/work_lock.h"
 
 namespace helium::clients {

@@ -11,7 +11,7 @@
 #include "common/state/names.h"
 #include "control/store/state_files.h"
 #include "control/store/state_store.h"
-#include "control/store/suggest.h"
+#include "common/state/suggest.h"
 
 namespace helium::control {
 namespace {

@@ -40,10 +40,6 @@ Status revoke_keys(const state::Cluster& cluster, const std::function<bool(const
 
 }  // namespace
 
-std::string role_name(Role role) {
-  return role == Role::kAdmin ? "admin" : role == Role::kMember ? "member" : "viewer";
-}
-
 Result<Role> parse_role(std::string_view name) {
   for (const Role role : {Role::kViewer, Role::kMember, Role::kAdmin}) {
     if (name == role_name(role)) return role;

@@ -14,7 +14,9 @@
 namespace helium::people {
 
 enum class Role { kViewer, kMember, kAdmin };  // Each role has all rights of the roles before it.
-std::string role_name(Role role);
+inline std::string role_name(Role role) {
+  return role == Role::kAdmin ? "admin" : role == Role::kMember ? "member" : "viewer";
+}
 Result<Role> parse_role(std::string_view name);  // Errors: kInvalidRequest.
 inline void to_json(nlohmann::json& out, Role role) { out = role_name(role); }
 inline void from_json(const nlohmann::json& in, Role& role) {

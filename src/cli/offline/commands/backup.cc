@@ -1,0 +1,211 @@
+// Implements `helium cluster key` and `restore`, and declares the other commands for recovery.
+
+#include "cli/offline/commands/backup.h"
+
+#include <unistd.h>
+
+#include <chrono>
+#include <cstring>
+#include <filesystem>
+
+#include "cli/arguments.h"
+#include "cli/remote/admin_command.h"
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+#include "common/object_store/open_store.h"
+#include "control/admin/text.h"
+#include "control/features/backup/restore_record.h"
+#include "control/features/backup/state_object.h"
+#include "control/features/backup/state_upload.h"
+#include "control/restore/branch_recovery.h"
+#include "control/restore/cluster_restore.h"
+#include "control/store/etcd/replica.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "common/state/table.h"
+#include "cli/offline/commands/commands.h"
+
+namespace helium::cli {
+namespace {
+
+// A command waits only briefly for a store that has failed before.
+constexpr Timeout kStateUploadTimeout = std::chrono::seconds(5), kFailingStoreTimeout = std::chrono::seconds(1);
+
+Status print_cluster_key() {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  // An interrupted init may have left the cluster without a key.
+  HELIUM_TRY(backup::ensure_cluster_key(cluster));
+  HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
+  print_line("{}", backup::format_cluster_key(key));
+  return {};
+}
+
+struct ClusterRestoreArguments {
+  restore::RestoreOptions options;
+  std::string key_file;
+  bool is_dry_run = false;
+};
+
+void print_restore_report(const restore::RestoreReport& report) {
+  if (!report.branches.empty())
+    print_line("\n{}", state::format_table({"PROJECT", "BRANCH", "LAST COMMIT", "LSN", "OUTCOME"}, report.branches));
+  if (report.unknown_timelines.empty()) return;
+  print_line("These timelines are newer than the uploaded state. They are kept in the object store. After the restore, "
+             "make one a branch with\n'helium timeline adopt TIMELINE --tenant-id TENANT --branch-name NAME'.\n\n{}",
+             state::format_table({"TENANT", "TIMELINE", "LAST COMMIT", "LSN"}, report.unknown_timelines));
+}
+
+Status run_cluster_restore(ClusterRestoreArguments arguments) {
+  restore::RestoreOptions& options = arguments.options;
+  HELIUM_ASSIGN(const std::string key_text, read_text_file(arguments.key_file));
+  Result<backup::ClusterKey> key = backup::parse_cluster_key(key_text);
+  if (!key) return fail(std::move(key).error().context(fmt::format("read '{}'", arguments.key_file)));
+  options.key = *key;
+  char host_name[256] = {};
+  ::gethostname(host_name, sizeof(host_name) - 1);
+  if (options.node.name.empty()) options.node.name = std::string(host_name, std::strcspn(host_name, "."));
+  // The daemons run in other working directories.
+  const auto make_absolute = [](std::string& path) {
+    if (path.empty()) return;
+    const std::filesystem::path absolute = std::filesystem::absolute(path).lexically_normal();
+    path = absolute.has_filename() ? absolute : absolute.parent_path();
+  };
+  StoreLocation& store = options.machine.store;
+  if (store.is_directory()) make_absolute(store.text);
+  make_absolute(store.s3.keys_file);
+  make_absolute(store.s3.ca_file);
+  if (options.machine.pg_distrib_dir) make_absolute(*options.machine.pg_distrib_dir);
+
+  HELIUM_ASSIGN(const restore::RestoreReport report,
+                arguments.is_dry_run ? restore::preview_restore(options) : restore::restore_cluster(options));
+  print_restore_report(report);
+  for (const std::string& problem : report.problems) print_line("problem: {}", problem);
+  if (!report.problems.empty() && arguments.is_dry_run)
+    return fail(ErrorCode::kCorrupt, "the backup is incomplete or damaged",
+                "If the cluster is running, it may have replaced those objects during the check, so try again.");
+  if (!report.problems.empty())
+    print_line("Those objects were skipped. A query that needs a missing layer fails, also on child branches.");
+  print_line("{}", arguments.is_dry_run
+                       ? "The backup is complete. Nothing was changed."
+                       : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
+                         "confirm'.\nUntil then, no branch expires and nothing deleted is purged.");
+  return {};
+}
+
+void add_cluster_restore_command(CommandLine& line, CLI::App& group) {
+  static ClusterRestoreArguments arguments;
+  restore::MachineOptions& machine = arguments.options.machine;
+  CLI::App* command = add_action(line, group, "restore",
+                                 "Rebuild a lost cluster from its object store, in an empty cluster directory. If the "
+                                 "command is interrupted, run it again.",
+                                 [] { return run_cluster_restore(arguments); });
+  not_empty(command->add_option("--object-store", machine.store.text,
+                                "The cluster's object store: a directory, or s3://BUCKET/PREFIX."))
+      ->required();
+  add_s3_options(*command, machine.store.s3);
+  command->add_option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.")->required();
+  command->add_flag("--accept-loss", arguments.options.accepts_loss,
+                    "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.");
+  command->add_flag("--dry-run", arguments.is_dry_run,
+                    "Only check the backup, and print the last uploaded commit of each branch. This is safe while the "
+                    "cluster runs.");
+  command->add_flag("--skip-damaged", arguments.options.skips_damaged,
+                    "Restore what is intact although objects are missing or damaged.");
+  command->add_option("--pg-distrib-dir", machine.pg_distrib_dir,
+                      "Directory with the PostgreSQL installations on this machine. Default: that of the original.");
+  state::NodeConfig& node = arguments.options.node;
+  command->add_option(
+      "--address", node.host,
+      "Host name or IP address at which the surviving nodes reach this machine. It is required if other "
+      "nodes have survived.");
+  command->add_option("--name", node.name, "Name of this machine as a node. Default: its host name.");
+  command->add_option("--zone", node.zone, "Zone of this machine. Default: that of the lost first node.");
+  command
+      ->add_option("--port-offset", machine.port_offset,
+                   "Number to add to all ports of the cluster, for a drill on the original's machine.")
+      ->check(CLI::Range(-65535, 65535).description(""));
+}
+
+}  // namespace
+
+Status create_cluster_key(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const bool is_new, backup::ensure_cluster_key(cluster));
+  if (is_new && cluster.object_store())
+    print_line("Run 'helium cluster key', and store its output on another machine. It is the one secret to keep: with "
+               "it and the object store, 'helium cluster restore' brings the cluster back.");
+  return {};
+}
+
+void note_other_backup(const state::Cluster& cluster) {
+  if (!cluster.object_store()) return;
+  const Result<std::shared_ptr<ObjectStore>> store = open_store(*cluster.object_store());
+  if (!store || (*store)->list(backup::kStatePrefix).value_or(std::vector<ObjectInfo>()).empty()) return;
+  print_progress("note: this is a new, empty cluster, but the object store has the backup of another one. To bring "
+                 "that one back, remove '{}' and run 'helium cluster restore'.",
+                 cluster.display_path());
+}
+
+Status upload_state_without_daemon() {
+  if (!own_cluster().is_known()) return {};
+  Result<state::Cluster> cluster = state::Cluster::open();
+  if (!cluster || !cluster->config.runs_role(state::NodeRole::kControl)) return {};
+  if (node::find_daemon(node::front_daemons(*cluster).front())) return {};
+  const bool is_failing = backup::upload_status(*cluster).is_late();
+  return backup::upload_state_if_changed(std::move(*cluster), is_failing ? kFailingStoreTimeout : kStateUploadTimeout);
+}
+
+void warn_if_not_uploaded(const Status& uploaded) {
+  if (!uploaded)
+    print_progress("warning: {}. The next command or 'helium start' tries again.", uploaded.error().description());
+}
+
+nlohmann::json state_backup_overview(const state::Cluster& cluster) {
+  if (state::etcd::is_follower(cluster.dir()))
+    return {{"status", "uploaded by the leader"},
+            {"lag_seconds", 0},
+            {"is_late", false},
+            {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
+  const backup::UploadStatus upload = backup::upload_status(cluster);
+  const bool has_store = cluster.object_store().has_value();
+  const int64_t lag_seconds = upload.lag ? upload.lag->count() / 1000 : 0;
+  std::string text = !has_store          ? "not uploaded, because there is no object store"
+                     : upload.is_current ? "uploaded"
+                     : !upload.lag       ? "not uploaded yet"
+                                         : fmt::format("changes of the last {} s are not uploaded", lag_seconds + 1);
+  if (has_store && !upload.error.empty()) text += fmt::format(" ({})", upload.error);
+  return {{"status", text},
+          {"lag_seconds", has_store && upload.lag ? nlohmann::json(lag_seconds) : nlohmann::json()},
+          {"is_late", has_store && upload.is_late()},
+          {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
+}
+
+void add_backup_commands(CommandLine& line) {
+  CLI::App* group =
+      add_group(line.app, "cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
+  add_action(line, *group, "key",
+             "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
+             print_cluster_key);
+  add_cluster_restore_command(line, *group);
+  add_action(line, *group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
+             HELIUM_ADMIN_ACTION(confirm_restore));
+
+  static admin::RecoverArguments arguments;
+  CLI::App& timeline = *line.app.get_subcommand("timeline");
+  CLI::App* command =
+      add_action(line, timeline, "recover",
+                 "Continue a branch that has lost most of its safekeepers, from the WAL that is left. Without "
+                 "--accept-loss, only print what may be lost.",
+                 HELIUM_ADMIN_ACTION(recover_timeline, arguments));
+  command->add_option("branch", arguments.branch_name, "Name of the branch.")->required();
+  add_project_option(command, arguments.tenant_id);
+  command->add_flag("--accept-loss", arguments.accepts_loss,
+                    "Give up the commits that only the lost or stopped safekeepers have.");
+
+  command = add_action(line, timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
+                       HELIUM_ADMIN_ACTION(adopt_timeline, arguments));
+  command->add_option("timeline-id", arguments.timeline_id, "ID of the timeline.")->required();
+  add_project_option(command, arguments.tenant_id);
+  command->add_option("--branch-name", arguments.branch_name, "Name of the new branch.")->required();
+}
+
+}  // namespace helium::cli

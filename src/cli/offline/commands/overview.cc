@@ -1,0 +1,264 @@
+// Implements `helium status`, a one-page overview of the cluster.
+#include "cli/offline/commands/backup.h"
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/nodes/local_node.h"
+#include "cli/offline/running_computes.h"
+#include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/base/text/json.h"
+#include "common/http/client.h"
+#include "common/http/socket_address.h"
+#include "control/admin/nodes.h"
+#include "control/admin/text.h"
+#include "control/clients/health_check.h"
+#include "control/clients/history_check.h"
+#include "control/clients/recovery_point.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/controller/node_overview.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/operations/operation_store.h"
+#include "control/core/shares/work_queue.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "common/state/table.h"
+
+namespace helium::cli {
+namespace {
+
+using nlohmann::json;
+
+json daemon_overview(const node::Daemon& daemon) {
+  const std::optional<pid_t> pid = node::find_daemon(daemon);
+  const bool is_responding =
+      pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+  return {{"name", daemon.name},
+          {"address", daemon.address()},
+          {"http_address", http::is_socket_address(daemon.status) ? json() : json(to_string(daemon.status))},
+          {"pid", pid ? json(*pid) : json()},
+          {"status", is_responding ? "running"
+                     : pid         ? "not answering"
+                                   : "stopped"}};
+}
+
+// Returns the status of one endpoint. For a primary, the lag is the WAL that the pageserver has not received. For a
+// standby, it is the WAL that the standby has not replayed.
+json endpoint_overview(const state::Cluster& cluster, const state::Endpoint& endpoint) {
+  const state::ComputeState state = control::compute_state(cluster, endpoint);
+  const json agent_status = try_parse_json(
+      state == state::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
+  const json::json_pointer lag(endpoint.is_primary() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
+  return {{"name", endpoint.name},
+          {"project", clients::project_label(cluster.config, endpoint.tenant)},
+          {"id", endpoint.id()},
+          {"tenant_id", to_string(endpoint.tenant)},
+          {"branch_name", endpoint.branch_name},
+          {"mode", mode_name(endpoint.mode)},
+          {"address", state::postgres_address(cluster, endpoint)},
+          {"lag_bytes", agent_status.contains(lag) ? agent_status[lag] : json()},
+          {"status", control::describe_state(cluster, endpoint, state)}};
+}
+
+// Returns one entry for each storage problem or warning of each branch. The list is empty if the whole cluster is
+// stopped.
+json branch_findings(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  json findings = json::array();
+  const clients::StorageHealth storage = clients::check_storage_health(config);
+  if (storage.is_all_down() && !is_any_compute_running(cluster)) return findings;
+  std::set<TimelineId> has_endpoints;
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
+  for (const clients::BranchHealth& branch : storage.branches) {
+    const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
+      findings.push_back({{"severity", is_problem ? "problem" : "warning"},
+                          {"kind", kind},
+                          {"project", clients::project_label(config, branch.id.tenant)},
+                          {"tenant_id", to_string(branch.id.tenant)},
+                          {"timeline_id", to_string(branch.id.timeline)},
+                          {"branch_name", branch.branch_name},
+                          {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
+                          {"message", message}});
+    };
+    for (const clients::HealthFinding& each : branch.health.findings)
+      add(each.is_problem, clients::to_string(each.kind), each.text);
+    // The check for a history conflict queries the safekeepers and the pageserver. Skip it if they are down, because
+    // each request would wait for its timeout.
+    const bool can_compare = !branch.health.has(clients::HealthFinding::Kind::kNoQuorum) &&
+                             !branch.health.has(clients::HealthFinding::Kind::kPageserverDown);
+    if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;
+    const std::string conflict =
+        clients::describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
+    if (!conflict.empty()) add(true, "history conflict", conflict);
+  }
+  return findings;
+}
+
+// Returns the distinct kinds of the storage problems and warnings in `findings` that belong to `tenant`, separated by
+// commas.
+std::string summarize_findings(const json& findings, const TenantId& tenant) {
+  std::set<std::string> kinds;
+  for (const json& finding : findings) {
+    if (finding["tenant_id"] == to_string(tenant)) kinds.insert(finding["kind"].get<std::string>());
+  }
+  return fmt::format("{}", fmt::join(kinds, ", "));
+}
+
+json recovery_point_overview(const state::Cluster& cluster) {
+  const auto seconds = [](clients::UploadLag lag) {
+    return lag ? json(std::chrono::duration<double>(*lag).count()) : json();
+  };
+  const clients::RecoveryPoint point = clients::fetch_recovery_point(cluster);
+  json timelines = json::array();
+  for (const auto& [id, timeline] : point.timelines) {
+    const state::TimelineConfig* config = cluster.config.find_timeline(id);
+    timelines.push_back({{"tenant_id", to_string(id.tenant)},
+                         {"timeline_id", to_string(id.timeline)},
+                         {"branch_name", config != nullptr ? json(config->branch_name) : json()},
+                         {"commit_lsn", to_string(timeline.commit_lsn)},
+                         {"uploaded_lsn", to_string(timeline.uploaded_lsn)},
+                         {"lag_seconds", seconds(timeline.lag)}});
+  }
+  std::string summary = point.lag ? "the object store has all commits up to " + clients::describe_lag(point.lag)
+                                  : "the recovery point is unknown";
+  if (point.is_late) summary = "LATE: " + summary;
+  if (!point.problem.empty()) summary += ": " + point.problem;
+  return {{"lag_seconds", seconds(point.lag)},
+          {"is_late", point.is_late},
+          {"problem", point.problem},
+          {"summary", summary},
+          {"timelines", timelines}};
+}
+
+// Returns null if the leader does not respond.
+json fetch_reconcilers(const state::ClusterConfig& config) {
+  const HostPort address{config.host, config.control.listen.http_port};
+  return parse_json(
+      http::expect_ok(http::request(address, "GET", "/v1/reconcilers", "", std::chrono::seconds(2))).value_or("null"));
+}
+
+void print_reconciler_problems(const json& reconcilers) {
+  constexpr int64_t kLongRunSeconds = 60;
+  if (reconcilers.is_null()) return print_line("\nThe control plane does not report on its reconcilers.");
+  std::vector<std::vector<std::string>> rows;
+  for (const auto& each : reconcilers.get<std::vector<control::ReconcilerStatus>>()) {
+    const std::string problem =
+        each.running_seconds >= kLongRunSeconds ? fmt::format("running for {} s", *each.running_seconds) : each.error;
+    if (!problem.empty())
+      rows.push_back(
+          {each.name, each.seconds_since_run ? fmt::format("{} s ago", *each.seconds_since_run) : "-", problem});
+  }
+  if (!rows.empty()) print_to(stdout, "\n{}", state::format_table({"RECONCILER", "LAST RUN", "PROBLEM"}, rows));
+}
+
+Result<json> overview(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  std::error_code ignored;
+  const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
+  json page{{"folder", cluster.dir().string()},
+            {"api", node::api_url(config)},
+            {"proxy", to_string(node::local_address(config.proxy.listen))},
+            {"domain", config.proxy.domain},
+            {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
+  for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
+    page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
+  auto tenant_problems = clients::find_tenant_problems(config);
+  page["findings"] = branch_findings(cluster);
+  page["reconcilers"] = fetch_reconcilers(config);
+  page["recovery_point"] = recovery_point_overview(cluster);
+  page["state_backup"] = state_backup_overview(cluster);
+  for (const state::TenantConfig& tenant : config.tenants) {
+    if (tenant_problems[tenant.id].state.empty())
+      tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
+    page["projects"].push_back({{"id", to_string(tenant.id)},
+                                {"name", tenant.project.name},
+                                {"branches", std::ranges::count_if(tenant.timelines, &state::Branch::is_listed,
+                                                                   &state::TimelineConfig::branch)},
+                                {"trouble", tenant.project.deleted ? "deleted" : tenant_problems[tenant.id].state}});
+    HELIUM_ASSIGN(const std::vector<control::Operation> open, control::open_operations(cluster, tenant.id));
+    for (const control::Operation& each : open)
+      page["operations"].push_back({{"id", each.id},
+                                    {"step", enum_name(each.steps.at(each.next_step).kind)},
+                                    {"error", each.error.full_text()}});
+  }
+  return page;
+}
+
+void print_overview_table(const json& list, const std::vector<std::string>& header,
+                          const std::vector<std::string>& fields) {
+  std::vector<std::vector<std::string>> rows;
+  for (const json& item : list) {
+    std::vector<std::string>& row = rows.emplace_back();
+    for (const std::string& field : fields) {
+      const json& value = item.at(field);
+      if (value.is_number())
+        row.push_back(field.ends_with("_bytes") ? format_size(value.get<uint64_t>()) : value.dump());
+      else
+        row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
+    }
+  }
+  if (!rows.empty()) print_to(stdout, "\n{}", state::format_table(header, rows));
+}
+
+// Prints the status of a node without the control role, which knows only its own daemons.
+Status print_node_status(const state::Cluster& cluster, bool as_json) {
+  std::error_code ignored;
+  const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
+  const state::NodeConfig& own = *cluster.config.find_node(cluster.config.own_node);
+  const std::string control = cluster.config.control_addresses().at(0).host;
+  const Status contact = check_contact_with_control(cluster);
+  json page{{"folder", cluster.dir().string()},
+            {"node", own},
+            {"control", {{"host", control}, {"error", contact ? "" : contact.error().message}}},
+            {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
+  if (as_json) {
+    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
+    return {};
+  }
+  print_line("cluster  {}\nnode     {}, in zone {}\ncontrol  {}: {}\ndisk     {} free of {}", cluster.dir().string(),
+             own.name, own.zone, control, contact ? "connected" : contact.error().message, format_size(disk.available),
+             format_size(disk.capacity));
+  print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
+  return {};
+}
+
+}  // namespace
+
+Status cluster_status(bool as_json) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster, as_json);
+  HELIUM_ASSIGN(json page, overview(cluster));
+  const controller::NodeOverview nodes = controller::fetch_node_overview(cluster.config);
+  if (!nodes.nodes.empty()) page.update({{"nodes", admin::nodes_as_json(nodes)}, {"node_findings", json::array()}});
+  for (const controller::NodeFinding& each : nodes.findings)
+    page["node_findings"].push_back({{"severity", each.is_problem ? "problem" : "warning"}, {"message", each.text}});
+  if (as_json) {
+    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
+    return {};
+  }
+  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.dir().string(),
+             page.value("api", ""), page.value("proxy", ""), page.value("domain", ""),
+             format_size(clients::number_field(page["disk"], "free_bytes")),
+             format_size(clients::number_field(page["disk"], "total_bytes")));
+  print_line("backup   {}", page["recovery_point"].value("summary", ""));
+  print_line("state    {}", page["state_backup"].value("status", ""));
+  if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
+  if (!nodes.nodes.empty()) print_to(stdout, "\n{}", admin::nodes_as_table(nodes));
+  print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});
+  print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
+  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
+                       {"id", "name", "branches", "trouble"});
+  print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
+                       {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
+  print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
+  print_reconciler_problems(page["reconcilers"]);
+  print_overview_table(page["findings"], {"SEVERITY", "PROJECT", "BRANCH", "WAL COPIES", "FINDING"},
+                       {"severity", "project", "branch_name", "wal_copies", "message"});
+  return {};
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,174 @@
+// Implements `helium service`, which runs a cluster under systemd or as the first process of a container.
+
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cli/arguments.h"
+#include "cli/offline/commands/systemd.h"
+#include "common/base/daemon.h"
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "cli/offline/commands/commands.h"
+
+namespace helium::cli {
+namespace {
+
+namespace fs = std::filesystem;
+
+// helium_node restarts the other daemons.
+Status restart_crashed_node_agent() {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  const node::Daemon agent = node::node_agent_daemon(cluster);
+  if (!node::has_crashed(agent)) return {};
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  return node::has_crashed(agent) && !node::was_stopped_by_command(agent) ? node::start_daemons({agent}) : Status();
+}
+
+// Continues with the new program if an upgrade has replaced this one, which may not understand the state that the new
+// release writes. Returns only if the program is unchanged, or on failure.
+Status switch_to_upgraded_program() {
+  std::error_code error;
+  if (!fs::read_symlink("/proc/self/exe", error).string().ends_with(" (deleted)")) return {};
+  return state::exec_sibling_program("helium", {"service", "run", "--already-started"});
+}
+
+// Keeps helium_node running until a stop signal arrives, and then stops the cluster.
+Status supervise(const state::Cluster& cluster) {
+  constexpr Timeout kPollInterval{500}, kFailureBackoff{10'000};
+  state::Cluster::ignores_invalid_edits = true;
+  const DirWatch dir(cluster.dir());
+  Status last;
+  while (wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0) {
+    while (::waitpid(-1, nullptr, WNOHANG) > 0) {
+    }
+    last = switch_to_upgraded_program();
+    keep_first_error(last, restart_crashed_node_agent());
+    if (!last) print_progress("warning: {}", last.error().full_text());
+  }
+  return stop_cluster(node::StopMode::kFast);
+}
+
+Status run_service(bool is_already_started) {
+  block_stop_signals();
+  const ReadyNotification ready;
+  state::Cluster::ignores_invalid_edits = is_already_started;
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  if (is_already_started) return supervise(cluster);
+  const Status started = start_cluster(true);
+  const auto is_running_or_optional = [](const node::Daemon& daemon) {
+    return daemon.is_optional || node::find_daemon(daemon);
+  };
+  // Fail only if a required storage daemon is down. A failed endpoint does not fail the service.
+  if (!started && !std::ranges::all_of(node::storage_daemons(cluster), is_running_or_optional)) return started;
+  print_line("Helium runs");
+  if (!started) print_progress("warning: {}", started.error().full_text());
+  HELIUM_TRY(ready.send());
+  return supervise(cluster);
+}
+
+// Quotes a word for a unit file according to systemd.syntax(7), and escapes "%" according to systemd.unit(5).
+std::string quote_unit_word(std::string_view text) {
+  std::string word;
+  for (const unsigned char c : text)
+    word += c == '%' ? "%%" : c < ' ' || c == '"' || c == '\\' ? fmt::format("\\x{:02x}", c) : std::string(1, c);
+  return '"' + word + '"';
+}
+
+constexpr std::string_view kUnitHead = "# Written by 'helium service install' for ";
+
+Result<std::string> make_unit(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium"));
+  std::string environment = quote_unit_word("HELIUM_REPO_DIR=" + cluster.dir().string());
+  for (const char* name : {"HELIUM_PG_USER", "HELIUM_POSTGRES_DIR", "PGPASSFILE"}) {
+    if (const char* value = std::getenv(name)) environment += " " + quote_unit_word(fmt::format("{}={}", name, value));
+  }
+  return fmt::format(R"({0}{1}
+[Unit]
+Description=Helium, serverless PostgreSQL
+After=network.target
+
+[Service]
+Type=notify
+Environment={2}
+ExecStart={3} service run
+ExecReload={3} restart --keep-endpoints
+Restart=on-failure
+RestartSec=5
+# The main process stops the daemons in the right order. If it crashes, they keep running.
+KillMode=process
+OOMPolicy=continue
+TimeoutStartSec=900
+TimeoutStopSec=180
+TasksMax=infinity
+
+[Install]
+WantedBy={4}.target
+)",
+                     kUnitHead, quote_unit_word(cluster.dir().string()), environment, quote_unit_word(program.string()),
+                     ::geteuid() == 0 ? "multi-user" : "default");
+}
+
+Result<fs::path> default_unit_dir() {
+  if (::geteuid() == 0) return "/etc/systemd/system";
+  if (const char* config = std::getenv("XDG_CONFIG_HOME"); config && *config) return fs::path(config) / "systemd/user";
+  if (const char* home = std::getenv("HOME")) return fs::path(home) / ".config/systemd/user";
+  return fail(ErrorCode::kInvalid, "could not choose a directory for the unit file, because HOME is not set",
+              "Specify the directory with --dir.");
+}
+
+Status install_service(const std::string& name, const std::string& chosen_dir) {
+  HELIUM_TRY(state::check_name("service", name));
+  HELIUM_ASSIGN(const state::Cluster unopened_cluster, state::Cluster::locate());
+  if (unopened_cluster.dir() == state::packaged_cluster_dir())
+    return fail(ErrorCode::kExists, "Helium's package has already installed helium.service for this cluster",
+                "Run 'helium start', which starts that unit.");
+  if (struct stat status{}; ::stat(unopened_cluster.dir().c_str(), &status) == 0 && status.st_uid != ::geteuid())
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user", unopened_cluster.display_path()),
+                "Run this command as that user.");
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const std::string unit, make_unit(cluster));
+  HELIUM_ASSIGN(const fs::path dir, chosen_dir.empty() ? default_unit_dir() : fs::absolute(chosen_dir));
+  const fs::path file = dir / (name + ".service");
+  if (!read_text_file(file).value_or(unit).starts_with(unit.substr(0, unit.find('\n'))))
+    return fail(ErrorCode::kExists,
+                fmt::format("unit file '{}' exists and does not belong to this cluster", file.string()),
+                "Choose another --name, or remove the file.");
+  ::umask(0022);
+  HELIUM_TRY(make_dirs(dir));
+  HELIUM_TRY(write_durable(file, as_bytes(unit)));
+  const bool is_root = ::geteuid() == 0;
+  print_line(
+      "Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
+      "&& {1} enable --now {2}{3}",
+      file.string(), is_root ? "systemctl" : "systemctl --user", name, is_root ? "" : " && loginctl enable-linger");
+  return {};
+}
+
+}  // namespace
+
+void add_service_commands(CommandLine& line) {
+  static std::string name = "helium", dir;
+  CLI::App& group = *add_group(line.app, "service", "Run the cluster under systemd or in a container.");
+  CLI::App* install = add_action(line, group, "install",
+                                 "Write a systemd unit file for the cluster: a system unit if run as "
+                                 "root, and a user unit otherwise.",
+                                 [] { return install_service(name, dir); });
+  install->add_option("--name", name, "Name of the unit, without '.service'.")->capture_default_str();
+  install->add_option("--dir", dir,
+                      "Directory for the unit file. Default: /etc/systemd/system for root, and "
+                      "~/.config/systemd/user for other users.");
+  static bool is_already_started = false;
+  add_action(line, group, "run",
+             "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
+             "it on SIGTERM.",
+             [] { return run_service(is_already_started); })
+      ->add_flag("--already-started", is_already_started)
+      ->group("");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,188 @@
+// An import may take hours, so it does not hold the cluster lock, and it is recorded in control.db only at the end.
+// Until then, its only record is the cluster's directory imports/TENANT-TIMELINE, which the command keeps locked.
+
+#include "cli/offline/commands/transfer.h"
+
+#include <fcntl.h>
+#include <sys/wait.h>
+
+#include <atomic>
+#include <csignal>
+#include <thread>
+
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+#include "common/process/environment.h"
+#include "common/process/spawn.h"
+#include "control/store/documents.h"
+#include "control/clients/imports.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/core/catalog/catalog.h"
+#include "control/store/etcd/replica.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
+#include "node/endpoints/launcher.h"
+#include "cli/remote/admin_command.h"
+#include "control/store/endpoint_records.h"
+#include "cli/arguments.h"
+
+namespace helium::cli {
+namespace {
+
+namespace fs = std::filesystem;
+using clients::ImportDir;
+using nlohmann::json;
+
+constexpr const char* kTransferProgram = "helium_transfer";
+constexpr auto kImportPoll = std::chrono::milliseconds(50);
+
+std::atomic<bool> import_interrupted{false};
+
+// These commands use both the files of this machine and the leader's locks.
+Status check_is_leader(const state::Cluster& cluster, const char* command) {
+  if (!state::etcd::is_follower(cluster.dir())) return {};
+  return fail(ErrorCode::kUnavailable, fmt::format("'helium {}' works only on the leader's machine", command),
+              "'helium node list' shows the leader.");
+}
+
+Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& options) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
+  // Check that the tenant is attached.
+  HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(tenant->id) + "/config"));
+  return clients::create_import_dir(cluster, {tenant->id, random_id<TimelineId>()});
+}
+
+Status sleep_unless_interrupted() {
+  std::this_thread::sleep_for(kImportPoll);
+  if (import_interrupted) return fail(ErrorCode::kCanceled, "the import was interrupted");
+  return {};
+}
+
+// Copies the PostgreSQL cluster that is being imported into `dir`, and prepares the copy for the pageserver. The first
+// line of the returned text lists the cluster's roles and databases, and the other lines are a report for the user.
+Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir& dir, const ImportOptions& options) {
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program(kTransferProgram));
+  HELIUM_ASSIGN(const Fd report, open_file(dir.path / "report", O_CREAT | O_WRONLY));
+  state::select_all_postgres(cluster);  // The version of the source is not known yet.
+  const std::string source = options.from + options.from_server, pgdata = (dir.path / "pgdata").string();
+  const process::SpawnOptions command{
+      .argv = {program.string(), "stage", options.from.empty() ? "server" : "path", source, pgdata,
+               cluster.config.pg_distrib_dir, state::postgres_records_dir(cluster)},
+      // libpq needs these to log in to the source.
+      .environment = options.from.empty() ? process::restricted_environment({"PG", "KRB5", "HOME"})
+                                          : process::restricted_environment(),
+      .stdout_fd = report.get(),
+      .die_with_parent = true};
+  HELIUM_ASSIGN(const pid_t child,
+                node::spawn_transfer(cluster, control::temporary_units(cluster, dir.id.tenant), command));
+  int status = -1;
+  while (::waitpid(child, &status, WNOHANG) == 0)
+    if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);
+  HELIUM_TRY(sleep_unless_interrupted());
+  HELIUM_ASSIGN(std::string text, read_text_file(dir.path / "report"));
+  if (status == 0) return text;
+  return fail(ErrorCode::kInvalid,
+              text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
+}
+
+Status run_import(state::Cluster& cluster, const ImportDir& dir, const ImportOptions& options) {
+  HELIUM_ASSIGN(const std::string staged, stage_import(cluster, dir, options));
+  HELIUM_TRY(clients::store_import(
+      cluster.config, dir, [] { return import_interrupted.load(); },
+      [](const std::string& text) { print_progress("{} ...", text); }));
+  // The report quotes the source's names, which may have any encoding.
+  const std::string report = parse_json(json_text(staged));
+  return HELIUM_CALL(ApiClient(), register_import, {options.tenant_id, options.branch_name}, dir.id.tenant,
+                     dir.id.timeline, report);
+}
+
+void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
+  const state::WaitNotice notice("the copy of the source to be removed");
+  const Status removed = clients::remove_import(cluster, dir.id, dir.path);
+  if (removed) return;
+  print_progress("Could not clean up import {} ({}). The next import or 'helium start' will retry ...",
+                 to_string(dir.id.timeline), removed.error().full_text());
+}
+
+}  // namespace
+
+void clean_up_abandoned_imports(state::Cluster& cluster) {
+  std::vector<ImportDir> abandoned;
+  std::error_code error;
+  for (fs::directory_iterator it(clients::imports_dir(cluster), error), end; !error && it != end; it.increment(error)) {
+    const Result<state::ClusterLock> lock = cluster.take_lock();
+    if (!lock) return;
+    if (Result<ImportDir> dir = clients::lock_import(it->path())) abandoned.push_back(std::move(*dir));
+  }
+  for (const ImportDir& dir : abandoned) clean_up_import(cluster, dir);
+}
+
+Status import_timeline(const ImportOptions& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_is_leader(cluster, "timeline import"));
+  HELIUM_TRY(call_control_daemon("GET", "/status", "", IfStopped::kStart));  // The last step needs it.
+  clean_up_abandoned_imports(cluster);
+  HELIUM_ASSIGN(const ImportDir dir, begin_import(cluster, options));
+  for (const int number : {SIGINT, SIGTERM}) {
+    std::signal(number, [](int caught) {
+      import_interrupted = true;
+      std::signal(caught, SIG_DFL);  // A second signal exits without waiting for the cleanup.
+    });
+  }
+  Status done = run_import(cluster, dir, options);
+  clean_up_import(cluster, dir);
+  return done;
+}
+
+Status export_timeline(const ExportOptions& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_is_leader(cluster, "timeline export"));
+  const state::ClusterConfig& config = cluster.config;
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const clients::LeasedPoint point,
+                clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
+  const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
+  return state::exec_sibling_program(
+      kTransferProgram,
+      {"export", options.to, to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
+       to_string(tenant->id), to_string(point.timeline), std::to_string(branch->pg_version), to_string(point.lsn),
+       to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
+}
+
+void add_transfer_commands(CommandLine& line) {
+  CLI::App& timeline = *line.app.get_subcommand("timeline");
+  static ImportOptions import_options;
+  CLI::App* command = add_command(timeline, "import",
+                                  "Import an existing PostgreSQL cluster as a new branch. See "
+                                  "docs/guides/import-export.md.");
+  CLI::Option* from = command->add_option("--from", import_options.from,
+                                          "Path of the source: the data directory of a stopped server, or a base "
+                                          "backup (its directory or its base.tar).");
+  not_empty(command->add_option("--from-server", import_options.from_server,
+                                "Connection string of a running server to import: 'host=HOST port=PORT "
+                                "user=USER', or a URI."))
+      ->excludes(not_empty(from));
+  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")
+      ->capture_default_str();
+  add_project_option(command, import_options.tenant_id);
+  command->callback([&line] {
+    if (import_options.from.empty() && import_options.from_server.empty())
+      throw CLI::RequiredError("--from or --from-server");
+    line.action = [] { return import_timeline(import_options); };
+  });
+
+  static ExportOptions export_options;
+  command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
+  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))
+      ->required();
+  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))
+      ->capture_default_str();
+  add_point_in_time_options(command, "--lsn", export_options.moment);
+  add_project_option(command, export_options.tenant_id);
+  command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,113 @@
+// Implements `helium cluster enable`.
+
+#include <netdb.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cstring>
+
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/commands/systemd.h"
+#include "cli/offline/nodes/node_commands.h"
+#include "common/auth/node_identity.h"
+#include "common/base/output.h"
+#include "common/process/ports.h"
+#include "control/core/computes/node_calls.h"
+#include "control/nodes/node_rules.h"
+#include "common/state/endpoint.h"
+#include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
+#include "common/state/release.h"
+#include "node/daemons/daemons.h"
+#include "cli/remote/admin_command.h"
+
+namespace helium::cli {
+namespace {
+
+// Stops the cluster, and stores this machine as its first node. Returns the endpoints that were running.
+Result<std::vector<state::Endpoint>> become_first_node(state::Cluster& cluster, state::NodeConfig first) {
+  if (cluster.config.host != "127.0.0.1") first.labels.emplace(state::kEndpointHostLabel, cluster.config.host);
+  state::ClusterConfig trial = cluster.config;
+  HELIUM_ASSIGN(const state::NodeId id, nodes::set_first_address(trial, first));
+  const char* const port_hint = "Choose another port with --node-port.";
+  if (const std::optional<std::string> owner = state::port_owner(trial, first.port))
+    return fail(ErrorCode::kExists, fmt::format("port {} belongs to {}", first.port, *owner), port_hint);
+  HELIUM_TRY(process::wait_for_port({first.host, first.port}, "the node agent", port_hint));
+  std::vector<state::Endpoint> running = control::running_among(cluster, control::load_endpoints(cluster));
+
+  print_line("Stopping the cluster, so that its daemons can move to {}.", first.host);
+  const Status stopped = stop_cluster_and_unit(node::StopMode::kFast);
+  if (!stopped && stopped.error().code != kUncleanStop) return fail(stopped.error());
+  if (!stopped) print_progress("warning: {}", stopped.error().full_text());
+  print_line("Creating the key of node '{}'.", first.name);
+  HELIUM_ASSIGN(auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));
+  identity.id = id;
+  HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
+  first.keys = {identity.key.public_key()};
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_TRY(nodes::set_first_address(config, first));
+    return {};
+  }));
+  return running;
+}
+
+}  // namespace
+
+std::string local_address_of(const Fd& socket) {
+  sockaddr_storage address{};
+  socklen_t size = sizeof(address);
+  char host[NI_MAXHOST] = "";
+  ::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address), &size);
+  ::getnameinfo(reinterpret_cast<sockaddr*>(&address), size, host, sizeof(host), nullptr, 0, NI_NUMERICHOST);
+  return host;
+}
+
+Result<node::JoinRequest> describe_this_machine(const NodeOptions& options) {
+  char machine[256] = {};
+  ::gethostname(machine, sizeof(machine) - 1);
+  node::JoinRequest request{.version = state::own_release().name, .name = options.name, .host = options.address};
+  request.cluster_version = state::own_release().cluster_version;
+  if (request.name.empty()) request.name = std::string(machine, std::strcspn(machine, "."));
+  request.zone = options.zone.empty() ? request.name : options.zone;
+  request.port = options.port;
+  for (const std::string& label : options.labels) {
+    const size_t equals = label.find('=');
+    if (equals == 0 || equals == label.npos)
+      return fail(ErrorCode::kInvalid, fmt::format("invalid label '{}': it must be NAME=VALUE", label));
+    request.labels[label.substr(0, equals)] = label.substr(equals + 1);
+  }
+  const char* const hint =
+      "Pass the host name or IP address at which the other nodes reach this machine with --address.";
+  const Result<Fd> listener = tcp_listen({options.address, 0});
+  if (!listener)
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address of this machine", options.address), hint);
+  // Debian's /etc/hosts gives the machine's own name the address 127.0.1.1.
+  if (const std::string bound = local_address_of(*listener); bound.starts_with("127.") || bound == "::1")
+    return fail(ErrorCode::kInvalid,
+                fmt::format("other machines cannot reach '{}', which is {} here", options.address, bound), hint);
+  return request;
+}
+
+Status enable_nodes(const NodeOptions& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const node::JoinRequest machine, describe_this_machine(options));
+  std::vector<state::Endpoint> were_running;
+  if (!cluster.config.has_network() || cluster.config.host != machine.host) {
+    state::NodeConfig first{.name = machine.name, .host = machine.host, .port = machine.port, .zone = machine.zone};
+    first.labels = machine.labels;
+    HELIUM_ASSIGN(were_running, become_first_node(cluster, std::move(first)));
+  }
+  HELIUM_TRY(start_cluster_and_unit(true));
+  HELIUM_TRY(cluster.load());
+  // The start has left out the endpoints that suspend when they are idle.
+  std::vector<std::string> names;
+  for (const state::Endpoint& each : were_running) {
+    if (!control::find_compute(cluster, each)) names.push_back(each.name);
+  }
+  HELIUM_TRY(HELIUM_CALL(ApiClient(), start_endpoints, names));
+  print_line("This machine is now node '{}'. To add another, run 'helium node token'.",
+             cluster.config.find_node(cluster.config.own_node)->name);
+  return {};
+}
+
+}  // namespace helium::cli

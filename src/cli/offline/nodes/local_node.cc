@@ -1,0 +1,77 @@
+#include "cli/offline/nodes/local_node.h"
+
+#include <CLI/CLI.hpp>
+
+#include "cli/remote/api_command.h"
+#include "cli/remote/contexts.h"
+#include "common/http/client.h"
+#include "node/daemons/front.h"
+#include "node/daemons/node_orders.h"
+
+namespace helium::cli {
+namespace {
+
+// The commands, and groups of commands, that need nothing but this machine's own daemons and files.
+constexpr std::string_view kLocalCommands[] = {"init",
+                                               "start",
+                                               "stop",
+                                               "restart",
+                                               "status",
+                                               "doctor",
+                                               "logs",
+                                               "service",
+                                               "completion",
+                                               "context",
+                                               "config get",
+                                               "postgres",
+                                               "admin layer",
+                                               "node join",
+                                               "node prepare-stop",
+                                               "node ready",
+                                               "node renew-key",
+                                               "cluster restore",
+                                               "admin safekeeper start",
+                                               "admin safekeeper stop",
+                                               "admin safekeeper dump",
+                                               "admin safekeeper verify",
+                                               "admin pageserver start",
+                                               "admin pageserver stop",
+                                               "admin pageserver restart",
+                                               "admin pageserver status"};
+
+}  // namespace
+
+Status check_has_control_role(const state::ClusterConfig& config, const std::string& command) {
+  if (config.runs_role(state::NodeRole::kControl)) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' works only on the node that runs the control plane", command),
+              fmt::format("Run it on {}.", config.control_addresses().at(0).host));
+}
+
+Status check_command_runs_here(const CLI::App& app) {
+  const Result<state::Cluster> unopened = state::Cluster::locate();
+  if (!unopened || !node::read_applied_orders(*unopened)) return {};
+  std::string path;
+  for (const CLI::App* command = &app; !command->get_subcommands().empty();) {
+    command = command->get_subcommands().front();
+    path += (path.empty() ? "" : " ") + command->get_name();
+    if (std::ranges::count(kLocalCommands, path) > 0) return {};
+  }
+  if (selected_context(api_options().context).value_or("") != kLocalContext) return {};
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  return check_has_control_role(cluster.config, "helium " + path);
+}
+
+Status check_contact_with_control(const state::Cluster& cluster) {
+  HELIUM_TRY(node::check_not_removed(cluster));
+  const Result<std::string> body = http::expect_ok(
+      http::request(node::node_agent_daemon(cluster).status, "GET", "/v1/last_report", "", std::chrono::seconds(5)));
+  if (!body) return fail(ErrorCode::kUnavailable, "this node sends no reports", "Run 'helium start'.");
+  HELIUM_ASSIGN(const auto last, node::decode_message<nlohmann::json>(*body));
+  const std::string error = last.value("error", "");
+  if (error.empty()) return {};
+  return fail(ErrorCode::kUnavailable, "this node cannot report to the control plane: " + error,
+              fmt::format("Check that Helium runs on {}, and the network between the two machines.",
+                          cluster.config.control_addresses().at(0).host));
+}
+
+}  // namespace helium::cli
