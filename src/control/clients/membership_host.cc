@@ -12,6 +12,7 @@
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 #include "common/base/text/json.h"
+#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {
@@ -63,6 +64,7 @@ class MembershipChangeRunner {
     std::string seen;
     while (!change_.is_finished()) {
       if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the membership change was canceled");
+      HELIUM_TRY(state::check_not_interrupted());
       run_round();
       change_.advance();
       const std::string now = describe();

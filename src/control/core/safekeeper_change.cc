@@ -14,6 +14,7 @@
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "control/store/keys.h"
+#include "common/state/notice.h"
 
 namespace helium::control {
 namespace {
@@ -164,6 +165,8 @@ ReplacementOutcome replace_on_all_timelines(state::Cluster& cluster, const Safek
       if (timeline.members.empty()) continue;  // The members are chosen at the branch's first start.
       if (!contains_id(timeline.members, options.old_id) && !contains_id(timeline.members, options.new_id)) continue;
       const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));
+      if (const Status wanted = state::check_not_interrupted(); !wanted)
+        return {outcome.changed, {wanted.error().message}};
       // Continue after a failure, because the other timelines still need the replacement.
       if (const Status done = replace_on_timeline(cluster, options, tenant.id, timeline, name)) {
         ++outcome.changed;
@@ -254,6 +257,9 @@ Result<uint64_t> add_safekeeper(state::Cluster& cluster, const SafekeeperAddOpti
 }
 
 Status replace_safekeeper(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  // An interrupted command may still be changing a timeline.
+  HELIUM_ASSIGN(const state::WorkLock lock,
+                state::WorkLock::acquire(cluster, fmt::format("the replacement of safekeeper {}", options.old_id)));
   HELIUM_TRY(prepare_replacement(cluster, options));
   if (!options.abort) {
     HELIUM_TRY(ensure_safekeeper_running(cluster, options.new_id));
