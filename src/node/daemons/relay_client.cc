@@ -77,15 +77,6 @@ Result<auth::Channel> open_relay_stream(const state::NodeConfig& node, const wir
                                                    response ? response->body : response.error().message));
 }
 
-Result<Fd> connect_to_endpoint(const state::NodeConfig& node, const std::string& dir, EndpointSocket socket,
-                               uint16_t pg_port, Timeout timeout) {
-  const wire::RelayKind kind =
-      socket == EndpointSocket::kPostgres ? wire::RelayKind::kPostgres : wire::RelayKind::kAgentHttp;
-  HELIUM_ASSIGN(auth::Channel channel, open_relay_stream(node, {.kind = kind, .dir = dir, .port = pg_port}, timeout));
-  enable_keepalive(channel.fd());
-  return auth::plain_socket_for(std::move(channel));
-}
-
 Result<std::unique_ptr<PostgresForwarder>> PostgresForwarder::start(const state::NodeConfig& node,
                                                                     const std::string& dir, uint16_t pg_port) {
   std::string path = "/tmp/helium-relay-XXXXXX";  // $TMPDIR could be too long for the address of a socket.

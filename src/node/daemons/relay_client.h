@@ -31,12 +31,6 @@ Result<wire::RelayResponse> exchange_with_relay(auth::Channel& channel, wire::Re
 Result<auth::Channel> open_relay_stream(const state::NodeConfig& node, const wire::RelayRequest& request,
                                         Timeout timeout);
 
-enum class EndpointSocket { kPostgres, kAgentHttp };
-// Returns a blocking socket that is connected to a socket of the endpoint with the directory `dir`. `pg_port` matters
-// only for kPostgres. The process must have the control plane's token. The node needs no lease for this.
-Result<Fd> connect_to_endpoint(const state::NodeConfig& node, const std::string& dir, EndpointSocket socket,
-                               uint16_t pg_port, Timeout timeout);
-
 // Makes an endpoint's PostgreSQL reachable for libpq, with host=socket_dir() and port=pg_port. Only this process's user
 // can reach that directory by its path. A child of another user can inherit it as a descriptor. Destroying the object
 // removes the directory, and leaves open connections alone.

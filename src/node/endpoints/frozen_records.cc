@@ -11,6 +11,7 @@
 #include "common/wire/endpoint_sockets.h"
 #include "common/wire/proxy_link.h"
 #include "node/limits/cgroup.h"
+#include "common/io/entry_names.h"
 
 namespace helium::node {
 namespace {
@@ -49,14 +50,6 @@ bool is_stop_recorded(const state::ClusterDir& cluster, const std::string& name)
   return age_of_link(stop_link(cluster, name)).has_value();
 }
 
-std::set<std::string> record_file_names(const state::ClusterDir& cluster) {
-  std::set<std::string> names;
-  std::error_code error;
-  for (fs::directory_iterator it(cluster.dir() / kFrozenDir, error), end; !error && it != end; it.increment(error))
-    names.insert(it->path().filename());
-  return names;
-}
-
 // The tenant controls the content of its directory, so a symbolic link in it is not followed.
 Fd open_agent_socket_dir(const state::ClusterDir& cluster, const std::string& name) {
   const fs::path dir = cluster.endpoints_dir() / name / wire::kSocketDir;
@@ -82,14 +75,14 @@ bool is_paused(const state::ClusterDir& cluster, const std::string& name) {
 }
 
 std::set<std::string> frozen_names(const state::ClusterDir& cluster) {
-  std::set<std::string> names = record_file_names(cluster);
+  std::set<std::string> names = entry_names(cluster.dir() / kFrozenDir);
   std::erase_if(names, [](const std::string& name) { return name.ends_with(kStopSuffix); });
   return names;
 }
 
 std::vector<FrozenRecord> list_frozen(const state::ClusterDir& cluster) {
   std::vector<FrozenRecord> records;
-  for (const std::string& file : record_file_names(cluster)) {
+  for (const std::string& file : entry_names(cluster.dir() / kFrozenDir)) {
     const std::string name = file.substr(0, file.find(kStopSuffix));
     if (!has_freezer(cluster, name)) {
       if (!process::running_pid(cluster.endpoint_files(name).pid_file)) ::unlink(freezer_link(cluster, file).c_str());

@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "common/io/durable_file.h"
+#include "common/io/entry_names.h"
 
 namespace helium::node {
 namespace {
@@ -28,12 +29,8 @@ void remove_launch_marker(const state::ClusterDir& cluster, const std::string& n
 }
 
 std::vector<std::string> list_launch_markers(const state::ClusterDir& cluster) {
-  std::vector<std::string> names;
-  std::error_code error;
-  for (std::filesystem::directory_iterator it(launch_markers_dir(cluster), error), end; !error && it != end;
-       it.increment(error))
-    names.push_back(it->path().filename());
-  return names;
+  const std::set<std::string> names = entry_names(launch_markers_dir(cluster));
+  return {names.begin(), names.end()};
 }
 
 }  // namespace helium::node

@@ -13,6 +13,7 @@
 #include "common/io/durable_file.h"
 #include "common/state/json_documents.h"
 #include "common/state/names.h"
+#include "common/io/entry_names.h"
 
 namespace helium::node {
 
@@ -56,11 +57,8 @@ Status save_assignment(const state::ClusterDir& cluster, const std::string& name
 
 std::vector<std::string> saved_assignment_names(const state::ClusterDir& cluster) {
   std::vector<std::string> names;
-  std::error_code error;
-  for (std::filesystem::directory_iterator it(saved_assignments_dir(cluster), error), end; !error && it != end;
-       it.increment(error)) {
-    if (it->path().extension() == ".json") names.push_back(it->path().stem());
-  }
+  for (const std::filesystem::path file : entry_names(saved_assignments_dir(cluster)))
+    if (file.extension() == ".json") names.push_back(file.stem());
   return names;
 }
 
@@ -97,10 +95,9 @@ Status update_compute_trust(const state::ClusterDir& cluster, const std::string&
 }
 
 void delete_removed_endpoints(const state::ClusterDir& cluster) {
-  std::error_code error, ignored;
-  for (std::filesystem::directory_iterator it(removed_endpoints_dir(cluster), error), end; !error && it != end;
-       it.increment(error))
-    std::filesystem::remove_all(it->path(), ignored);
+  std::error_code ignored;
+  for (const std::string& name : entry_names(removed_endpoints_dir(cluster)))
+    std::filesystem::remove_all(removed_endpoints_dir(cluster) / name, ignored);
 }
 
 }  // namespace helium::node

@@ -9,7 +9,6 @@
 #include "node/daemons/front.h"
 #include "node/daemons/node_orders.h"
 #include "node/supervisor/compute_routes.h"
-#include "node/supervisor/lease_route.h"
 #include "node/supervisor/marker_watch.h"
 #include "node/supervisor/pageserver_probes.h"
 #include "node/supervisor/reporter.h"
@@ -25,21 +24,20 @@ Status serve_node() {
   HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
   const DirWatch dir(cluster.dir());
-  HELIUM_ASSIGN(const PeriodicTask marker_watch, start_marker_watch());
-  HELIUM_ASSIGN(const auto supervisor, Supervisor::start());
-  HELIUM_ASSIGN(const auto probes, PageserverProbes::start());
+  const PeriodicTask marker_watch = start_marker_watch(cluster);
+  Supervisor supervisor(cluster);
+  PageserverProbes probes(cluster);
   const auto make_report = [&] {
-    node::NodeReport report = supervisor->report();
-    report.unreachable_pageservers = probes->unreachable();
+    node::NodeReport report = supervisor.report();
+    report.unreachable_pageservers = probes.unreachable();
     return report;
   };
-  HELIUM_ASSIGN(const auto reporter, Reporter::start(make_report));
+  Reporter reporter(cluster, make_report);
 
   http::Server server(std::make_shared<prometheus::Registry>());
-  HELIUM_TRY(add_lease_route(server));
   server.set_status([] { return R"({"status":"running"})"; });
   server.route("POST", "/v1/report_now", [&](const http::Request&) {
-    reporter->report_now(800ms);
+    reporter.report_now(800ms);
     return http::Response{200, "{}"};
   });
   server.route("POST", "/v1/renew_key", [&](const http::Request&) {
@@ -47,11 +45,11 @@ Status serve_node() {
     return requested ? http::Response{200, "{}"} : http::error_response(requested.error());
   });
   const auto describe_last_report = [&](const http::Request&) {
-    return http::Response{200, node::encode_message(nlohmann::json{{"error", reporter->last_error()}})};
+    return http::Response{200, node::encode_message(nlohmann::json{{"error", reporter.last_error()}})};
   };
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   add_takeover_route(server);
-  HELIUM_ASSIGN(const std::vector<PeriodicTask> compute_tasks, add_compute_routes(server));
+  const std::vector<PeriodicTask> compute_tasks = add_compute_routes(server, cluster);
   HELIUM_TRY(server.start(node::node_agent_address(cluster, *own)));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();

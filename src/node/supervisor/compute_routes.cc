@@ -15,6 +15,7 @@
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/saved_assignments.h"
 #include "node/endpoints/leader_epochs.h"
+#include "node/daemons/relay_messages.h"
 
 namespace helium::supervisor {
 namespace {
@@ -80,8 +81,7 @@ class ComputeService {
 
 }  // namespace
 
-Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
-  HELIUM_ASSIGN(state::ClusterDir opened, state::ClusterDir::open());
+std::vector<PeriodicTask> add_compute_routes(http::Server& server, state::ClusterDir opened) {
   const auto service = std::make_shared<ComputeService>(std::move(opened));
 
   const auto execute = [service](const http::Request& request) {
@@ -93,6 +93,14 @@ Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
     return woken ? http::Response{200, "{}"} : http::error_response(woken.error());
   };
   server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);
+
+  const auto grant = [service](const http::Request& request) {
+    const Result<node::LeaseRequest> lease = node::decode_message<node::LeaseRequest>(request.body);
+    const Result<state::ClusterDir> cluster = lease ? service->current_cluster() : fail(lease.error());
+    if (!cluster) return http::error_response(cluster.error());
+    return http::Response{200, node::encode_message(node::respond_to(*lease, cluster->config.nodes))};
+  };
+  server.route("POST", node::kLeasePath, grant, auth::Action::kCallAsNode);
 
   std::vector<PeriodicTask> tasks;
   const auto budget = std::make_shared<node::SavedCacheBudget>();

@@ -11,6 +11,7 @@
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/frozen_records.h"
+#include "common/io/entry_names.h"
 
 namespace helium::supervisor {
 namespace {
@@ -22,10 +23,7 @@ Status stop_fenced_node(const state::ClusterDir& cluster) {
     daemons.push_back(node::etcd_daemon(cluster, *cluster.config.find_node(cluster.config.own_node)));
   std::erase_if(daemons, [](const auto& each) { return each.id == node::kNodeAgentId || !node::find_daemon(each); });
   const Status stopped = node::stop_daemons(daemons, node::StopMode::kImmediate);
-  std::error_code error;
-  for (std::filesystem::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
-       entry.increment(error))
-    node::signal_agent(cluster, entry->path().filename(), SIGINT);
+  for (const std::string& name : entry_names(cluster.endpoints_dir())) node::signal_agent(cluster, name, SIGINT);
   return stopped;
 }
 
@@ -68,8 +66,7 @@ class MarkerWatch {
 
 }  // namespace
 
-Result<PeriodicTask> start_marker_watch() {
-  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
+PeriodicTask start_marker_watch(state::ClusterDir cluster) {
   if (!cluster.config.has_network()) return PeriodicTask();  // Its storage daemons check the only marker.
   return PeriodicTask(std::chrono::milliseconds(500), PeriodicTask::FirstRun::kImmediately,
                       [watch = std::make_shared<MarkerWatch>(std::move(cluster))] { watch->tick(); });

@@ -5,10 +5,10 @@
 
 #include "common/base/result.h"
 #include "common/base/threads/periodic_task.h"
+#include "common/state/cluster_dir.h"
 
 namespace helium::supervisor {
 
-// Returns the errors of opening the cluster.
-Result<PeriodicTask> start_marker_watch();
+PeriodicTask start_marker_watch(state::ClusterDir cluster);
 
 }  // namespace helium::supervisor

@@ -15,11 +15,6 @@ constexpr std::chrono::milliseconds kProbeInterval{2000}, kProbeTimeout{2000};
 
 }  // namespace
 
-Result<std::unique_ptr<PageserverProbes>> PageserverProbes::start() {
-  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
-  return std::unique_ptr<PageserverProbes>(new PageserverProbes(std::move(cluster)));
-}
-
 PageserverProbes::PageserverProbes(state::ClusterDir cluster) : cluster_(std::move(cluster)) {
   task_ = {kProbeInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { probe_all(); }};
 }

@@ -16,14 +16,12 @@ namespace helium::supervisor {
 
 class PageserverProbes {
  public:
-  // Returns the errors of opening the cluster.
-  static Result<std::unique_ptr<PageserverProbes>> start();
+  explicit PageserverProbes(state::ClusterDir cluster);
 
   // Returns the ids of the pageservers that have not responded to the latest probe.
   std::set<uint64_t> unreachable() const;
 
  private:
-  explicit PageserverProbes(state::ClusterDir cluster);
   void probe_all();
 
   state::ClusterDir cluster_;  // Only task_ uses it.

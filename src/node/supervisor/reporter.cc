@@ -12,11 +12,6 @@ namespace helium::supervisor {
 
 using namespace std::chrono_literals;
 
-Result<std::unique_ptr<Reporter>> Reporter::start(std::function<node::NodeReport()> make_report) {
-  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
-  return std::unique_ptr<Reporter>(new Reporter(std::move(cluster), std::move(make_report)));
-}
-
 // applied_digest_ starts empty, so the first response has orders. Applying them again repairs damaged files.
 Reporter::Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report)
     : make_report_(std::move(make_report)), cluster_(std::move(cluster)) {

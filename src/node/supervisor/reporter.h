@@ -14,8 +14,8 @@ namespace helium::supervisor {
 
 class Reporter {
  public:
-  // `make_report` is called from several threads. Returns the errors of opening the cluster.
-  static Result<std::unique_ptr<Reporter>> start(std::function<node::NodeReport()> make_report);
+  // `make_report` is called from several threads.
+  Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report);
 
   // Reports to all control nodes at once, and waits until all have responded or `timeout` has passed.
   void report_now(Timeout timeout);
@@ -23,7 +23,6 @@ class Reporter {
   std::string last_error() const;
 
  private:
-  Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report);
   void follow_control_nodes();
   void report_repeatedly(const HostPort& control);
   Status report_to(const HostPort& control);

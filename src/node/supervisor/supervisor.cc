@@ -17,6 +17,7 @@
 #include "node/daemons/etcd_daemon.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
+#include "common/io/entry_names.h"
 
 namespace helium::supervisor {
 namespace {
@@ -57,9 +58,8 @@ Status write_broker_list(const state::ClusterDir& cluster) {
 std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesystem::path& dir) {
   std::map<std::filesystem::path, pid_t> running;
   for (const auto& [parent, name] : {std::pair(dir, "pageserver.pid"), {dir / "safekeepers", "safekeeper.pid"}}) {
-    std::error_code error;
-    for (std::filesystem::directory_iterator it(parent, error), end; !error && it != end; it.increment(error)) {
-      const std::filesystem::path file = it->path() / name;
+    for (const std::string& daemon : entry_names(parent)) {
+      const std::filesystem::path file = parent / daemon / name;
       if (::access(file.c_str(), F_OK) != 0) continue;
       if (const std::optional<pid_t> pid = process::running_pid(file)) running[file] = *pid;
     }
@@ -68,11 +68,6 @@ std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesys
 }
 
 }  // namespace
-
-Result<std::unique_ptr<Supervisor>> Supervisor::start() {
-  HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
-  return std::unique_ptr<Supervisor>(new Supervisor(std::move(cluster)));
-}
 
 Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {

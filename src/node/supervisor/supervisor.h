@@ -31,8 +31,7 @@ class RestartSchedule {
 
 class Supervisor {
  public:
-  // Returns the errors of opening the cluster.
-  static Result<std::unique_ptr<Supervisor>> start();
+  explicit Supervisor(state::ClusterDir cluster);
 
   // Returns the daemons' health and the disk's. A check that hangs counts as failed.
   node::NodeReport report() const;
@@ -45,7 +44,6 @@ class Supervisor {
     PeriodicTask check;
   };
 
-  explicit Supervisor(state::ClusterDir cluster);
   // Starts the daemons that are missing, and stops those that the node should no longer run.
   void reconcile();
   // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
