@@ -60,15 +60,6 @@ bool has_a_taken_port(const Daemon& daemon) {
   return !std::ranges::all_of(daemon.ports, [](const auto& port) { return process::is_port_free(port.first); });
 }
 
-// Passes the cluster's identity to the daemon, so that it can reject requests from other clusters.
-void add_cluster_identity(const state::ClusterDir& cluster, Daemon& daemon) {
-  const ClusterIdentity identity = cluster.identity();
-  if (!identity.is_known()) return;
-  daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.dir});
-  if (const state::NodeId node = marker_node(cluster.config); node != 0 && daemon.id != "broker")
-    daemon.arguments.push_back(fmt::format("--marker-node={}", node));
-}
-
 Status issue_daemon_credentials(const state::ClusterDir& cluster, const auth::Claims& claims,
                                 std::vector<std::string>& argv) {
   if (!cluster.config.auth) return {};
@@ -77,6 +68,32 @@ Status issue_daemon_credentials(const state::ClusterDir& cluster, const auth::Cl
   HELIUM_ASSIGN(const auth::Keyring keys, read_keys(cluster));
   HELIUM_TRY(keys.issue(state::credentials_name(claims), claims));
   return {};
+}
+
+// Returns what all storage daemons have in common. `kind` is for messages, such as "storage broker".
+Daemon storage_daemon(const state::ClusterDir& cluster, const auth::Claims& claims, std::string_view kind,
+                      process::DaemonFiles files, const HostPort& address, const HostPort& http) {
+  const bool is_broker = claims.role == auth::Role::kBroker;
+  Daemon daemon;
+  daemon.id = state::credentials_name(claims);
+  daemon.files = std::move(files);
+  daemon.status = http;
+  daemon.add_credentials = std::bind_front(issue_daemon_credentials, std::cref(cluster), claims);
+  daemon.port_conflict_hint =
+      fmt::format("Stop that program, or change the {}'s port in '{}/config.json'.", kind, cluster.display_path());
+  daemon.add_option(is_broker ? "--listen" : "--listen-pg", to_string(address));
+  daemon.add_option("--listen-http", to_string(http));
+  if (const ClusterIdentity identity = cluster.identity(); identity.is_known()) {  // It rejects other clusters.
+    daemon.add_option("--cluster-id", identity.id);
+    daemon.add_option("--cluster-folder", identity.dir);
+  }
+  if (is_broker) return daemon;
+  daemon.add_option("--id", std::to_string(claims.number));
+  daemon.add_option("--datadir", daemon.files.dir);
+  daemon.add_option("--broker", to_string(cluster.config.advertised_broker_address()));
+  if (const state::NodeId node = marker_node(cluster.config)) daemon.add_option("--marker-node", std::to_string(node));
+  if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
+  return daemon;
 }
 
 fs::path stop_marker_of(const Daemon& daemon) { return daemon.files.pid_file.string() + ".stopped"; }
@@ -156,21 +173,12 @@ Status check_is_local(const state::ClusterConfig& config, state::NodeId node, co
 }
 
 Daemon broker_daemon(const state::ClusterDir& cluster) {
-  const state::ClusterConfig& config = cluster.config;
-  Daemon daemon;
-  daemon.id = "broker";
-  daemon.name = "storage_broker";
-  daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
-  daemon.program = "storage_broker";
-  daemon.add_credentials =
-      std::bind_front(issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
-  daemon.arguments = {"--listen", to_string(config.broker()), "--listen-http", to_string(config.broker_http())};
-  daemon.files = cluster.broker_files();
-  daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
-  daemon.status = config.broker_http();
-  daemon.port_conflict_hint = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.",
-                                          cluster.display_path());
-  add_cluster_identity(cluster, daemon);
+  const HostPort address = cluster.config.broker(), http = cluster.config.broker_http();
+  Daemon daemon =
+      storage_daemon(cluster, {auth::Role::kBroker, 0}, "storage broker", cluster.broker_files(), address, http);
+  daemon.name = daemon.program = "storage_broker";
+  daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(address));
+  daemon.ports = {{address, "the storage broker"}, {http, "the storage broker's HTTP"}};
   return daemon;
 }
 
@@ -178,36 +186,21 @@ Daemon pageserver_daemon(const state::ClusterDir& cluster, const state::Pageserv
   const state::ClusterConfig& config = cluster.config;
   const HostPort pages{config.host, pageserver.port}, http{config.host, pageserver.http_port};
   const std::string name = config.pageserver_name(pageserver.id);
-  Daemon daemon;
-  daemon.id = fmt::format("pageserver-{}", pageserver.id);
+  Daemon daemon = storage_daemon(cluster, {auth::Role::kPageserver, pageserver.id}, "pageserver",
+                                 cluster.pageserver_files(pageserver.id), pages, http);
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
   daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages),
                                      cluster.display_path());
   daemon.program = "pageserver";
-  daemon.add_credentials = std::bind_front(issue_daemon_credentials, std::cref(cluster),
-                                           auth::Claims{auth::Role::kPageserver, pageserver.id});
   daemon.is_optional = config.pageservers.size() > 1;
-  daemon.files = cluster.pageserver_files(pageserver.id);
-  daemon.arguments = {"--id",          std::to_string(pageserver.id),
-                      "--datadir",     daemon.files.dir.string(),
-                      "--listen-pg",   to_string(pages),
-                      "--listen-http", to_string(http),
-                      "--broker",      to_string(config.advertised_broker_address())};
-  if (!config.pg_distrib_dir.empty()) {
-    daemon.arguments.insert(daemon.arguments.end(), {"--pg-distrib-dir", config.pg_distrib_dir});
-  }
+  daemon.add_option("--pg-distrib-dir", config.pg_distrib_dir);
   daemon.arguments.push_back("--pg-records-dir=" + state::postgres_records_dir(cluster).string());
   if (config.check_redo) daemon.arguments.push_back("--check-redo");
-  if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
   if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
   if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
   if (!pageserver.job_budget.empty()) daemon.arguments.push_back("--job-budget=" + pageserver.job_budget);
   daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.dir) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
-  daemon.status = http;
-  daemon.port_conflict_hint =
-      fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.display_path());
-  add_cluster_identity(cluster, daemon);
   return daemon;
 }
 
@@ -223,46 +216,27 @@ Result<Daemon> safekeeper_daemon(const state::ClusterDir& cluster, uint64_t id) 
   HELIUM_TRY(check_is_local(config, safekeeper->node, fmt::format("safekeeper {}", id)));
   const HostPort pg{config.host, safekeeper->pg_port};
   const HostPort http{config.host, safekeeper->http_port};
-  Daemon daemon;
-  daemon.id = fmt::format("safekeeper-{}", id);
+  Daemon daemon =
+      storage_daemon(cluster, {auth::Role::kSafekeeper, id}, "safekeeper", cluster.safekeeper_files(id), pg, http);
   daemon.name = fmt::format("safekeeper {}", id);
   daemon.start_message =
       fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
   daemon.program = "safekeeper";
-  daemon.add_credentials =
-      std::bind_front(issue_daemon_credentials, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
-  daemon.files = cluster.safekeeper_files(id);
-  daemon.arguments = {"--id",          std::to_string(id),
-                      "--datadir",     daemon.files.dir.string(),
-                      "--listen-pg",   to_string(pg),
-                      "--listen-http", to_string(http),
-                      "--broker",      to_string(config.advertised_broker_address())};
   if (const auto& advertised = safekeeper->advertised) {
-    daemon.arguments.insert(daemon.arguments.end(), {"--advertise-pg", to_string(advertised->pg()), "--advertise-http",
-                                                     to_string(advertised->http())});
+    daemon.add_option("--advertise-pg", to_string(advertised->pg()));
+    daemon.add_option("--advertise-http", to_string(advertised->http()));
   }
-  if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
   if (config.isolation.enabled)
     daemon.arguments.push_back(fmt::format("--lag-limit-bytes={}", config.isolation.lag_limit_bytes));
-  if (config.keep_wal_mb) {
-    daemon.arguments.insert(daemon.arguments.end(), {"--keep-wal-mb", std::to_string(*config.keep_wal_mb)});
-  }
+  if (config.keep_wal_mb) daemon.add_option("--keep-wal-mb", std::to_string(*config.keep_wal_mb));
   if (config.wal_upload_interval)
     daemon.arguments.push_back(fmt::format("--wal-upload-interval={}", *config.wal_upload_interval));
-  if (config.evict_idle_after) {
-    daemon.arguments.insert(daemon.arguments.end(), {"--evict-idle-after", std::to_string(*config.evict_idle_after)});
-  }
+  if (config.evict_idle_after) daemon.add_option("--evict-idle-after", std::to_string(*config.evict_idle_after));
   daemon.ports = {{pg, daemon.name}, {http, daemon.name + "'s HTTP"}};
-  daemon.status = http;
   // Memberships record the safekeepers' addresses, so the port can change only while there are no tenants.
-  daemon.port_conflict_hint =
-      config.tenants.empty()
-          ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.",
-                        cluster.display_path())
-          : fmt::format("Stop that program, or replace this safekeeper with 'helium admin safekeeper replace "
-                        "{} NEW'.",
-                        id);
-  add_cluster_identity(cluster, daemon);
+  if (!config.tenants.empty())
+    daemon.port_conflict_hint =
+        fmt::format("Stop that program, or replace this safekeeper with 'helium admin safekeeper replace {} NEW'.", id);
   return daemon;
 }
 

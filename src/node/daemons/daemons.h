@@ -35,6 +35,10 @@ struct Daemon {
   std::function<Status(std::vector<std::string>& argv)>
       add_credentials;  // If set, called before each launch to add credentials.
 
+  // Adds the option to `arguments`, unless its value is empty.
+  void add_option(const std::string& option, const std::string& value) {
+    if (!value.empty()) arguments.insert(arguments.end(), {option, value});
+  }
   // Returns the address at which it serves, for messages.
   std::string address() const { return ports.empty() ? "-" : to_string(ports.front().first); }
 };

@@ -52,15 +52,12 @@ std::vector<Daemon> front_daemons(const state::ClusterDir& cluster) {
   if (cluster.config.has_network()) proxy.arguments.push_back("--relay");
   if (config.allow_superusers) proxy.arguments.push_back("--allow-superusers");
   if (config.https_port != 0) {
-    proxy.arguments.insert(proxy.arguments.end(), {"--https-port", std::to_string(config.https_port)});
+    proxy.add_option("--https-port", std::to_string(config.https_port));
     proxy.ports.push_back({{proxy_ports(cluster.config).host, config.https_port}, "proxy's HTTPS"});
   }
-  for (const std::string& range : config.load_balancers)
-    proxy.arguments.insert(proxy.arguments.end(), {"--load-balancer", range});
-  for (const std::string& range : config.local_networks)
-    proxy.arguments.insert(proxy.arguments.end(), {"--local-network", range});
-  if (const std::string& address = config.public_address; !address.empty())
-    proxy.arguments.insert(proxy.arguments.end(), {"--public-host", address.substr(0, address.find(':'))});
+  for (const std::string& range : config.load_balancers) proxy.add_option("--load-balancer", range);
+  for (const std::string& range : config.local_networks) proxy.add_option("--local-network", range);
+  proxy.add_option("--public-host", config.public_address.substr(0, config.public_address.find(':')));
   daemons.push_back(std::move(proxy));
   return daemons;
 }
