@@ -18,7 +18,8 @@ TIMEOUT_S = 900
 LONG_TIMEOUT_S = 2 * 3600
 LONG_CASES = "*.Long*"
 # These programs start first and run in several parts, so that no core is still busy long after the others.
-LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test", "agent_test"}
+LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "control_sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test",
+                    "agent_test"}
 PARTS = 4
 
 SANITIZER_ENV = {

@@ -306,6 +306,8 @@ std::string LeaderSimulation::find_unsettled() {
         return "the leader is wrong about whether this runs: " + name;
     }
   }
+  for (const auto& [id, record] : load_compute_nodes(*leader_->engine.borrow_cluster().value()))
+    if (!record.is_up) return fmt::format("node {} does not count as up", id);
   return "";
 }
 

@@ -141,7 +141,7 @@ TEST(LeaderModel, EachPlantedBugIsFound) {
   }
 }
 
-TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) {
+void crash_at_each_step(std::initializer_list<std::string> names) {
   const std::map<std::string, std::function<void(SimulatedUser&)>> journeys{
       {"project", [](SimulatedUser& user) { user.leader.call("POST", "projects", {{"project", json::object()}}); }},
       {"branch", [](SimulatedUser& user) { user.create_branch(user.branches[0]); }},
@@ -159,7 +159,7 @@ TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) {
          user.leader.run_for(2s);
          EXPECT_GT(user.leader.fences, 0u);
        }}};
-  for (const auto& [name, journey] : journeys) {
+  for (const std::string& name : names) {
     for (int step = 0;; ++step) {
       SCOPED_TRACE(fmt::format("{}, step {}", name, step));
       LeaderSimulation leader(1);
@@ -168,7 +168,7 @@ TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) {
       ASSERT_TRUE(leader.wake(user.endpoints.at(1)));
       leader.run_for(1s);
       leader.steps_until_crash = step;
-      journey(user);
+      journeys.at(name)(user);
       ASSERT_EQ(user.finish(), "");
       if (leader.crashes > 0) continue;
       EXPECT_GT(step, 3);
@@ -176,6 +176,9 @@ TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) {
     }
   }
 }
+
+TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) { crash_at_each_step({"project", "branch", "restore"}); }
+TEST(LeaderModel, LongCrashAtAnyStepOfAPurgeOrAFailover) { crash_at_each_step({"purge", "failover"}); }
 
 std::atomic<uint64_t> sqlite_steps = 0;
 
