@@ -30,7 +30,7 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
                                       "Age of the oldest change of control.db that is not in the object store, or 0")) {
 }
 
-clients::StorageHealth HealthMeter::measure(const state::Cluster& cluster) {
+void HealthMeter::measure(const state::Cluster& cluster) {
   using Kind = clients::HealthFinding::Kind;
   const state::TenantScope changed_tenants = tenant_watch_.take_changes(cluster);
   clients::StorageHealth storage = monitor_.check(cluster.config, changed_tenants);
@@ -76,7 +76,6 @@ clients::StorageHealth HealthMeter::measure(const state::Cluster& cluster) {
       publish(branch_upload_lag_, labels, 0);
   }
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
-  return storage;
 }
 
 }  // namespace helium::api

@@ -19,8 +19,7 @@ class HealthMeter {
   explicit HealthMeter(prometheus::Registry& registry);
 
   // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  // Returns the result of StorageHealthMonitor::check().
-  clients::StorageHealth measure(const state::Cluster& cluster);
+  void measure(const state::Cluster& cluster);
 
  private:
   using Gauges = prometheus::Family<prometheus::Gauge>;

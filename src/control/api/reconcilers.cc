@@ -8,7 +8,6 @@
 #include "control/api/health_meter.h"
 #include "control/api/storage_meter.h"
 #include "control/features/backup/state_upload.h"
-#include "control/core/safekeeper_repair.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/unit_meter.h"
 #include "control/core/webhooks/dispatcher.h"
@@ -65,9 +64,6 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
     jobs::remove_old_jobs(cluster, state::unix_millis());
     return jobs::remove_abandoned_computes(cluster);
   };
-  const auto check_storage = [](HealthMeter& meter, control::SafekeeperRepair& repair, state::Cluster& cluster) {
-    repair.observe(cluster, meter.measure(cluster));
-  };
 
   add("housekeeping", 1s, run_housekeeping, make_shared<control::Housekeeper>(engine, std::move(on_usage)),
       make_shared<std::string>());
@@ -79,8 +75,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
-  add("storage health", 5s, check_storage, make_shared<HealthMeter>(metrics),
-      make_shared<control::SafekeeperRepair>(engine));
+  add("storage health", 5s, &HealthMeter::measure, make_shared<HealthMeter>(metrics));
   add("charts", kSampleInterval, [&engine](state::Cluster& cluster) { sample_running_endpoints(cluster, engine); });
   add("compute units", 1s, [](state::Cluster& cluster) { control::unit_meter().measure(cluster); });
   add("audit log upload", 60s, upload_audit_log);

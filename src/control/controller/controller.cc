@@ -122,7 +122,6 @@ Status Controller::StateReader::read(state::Cluster& cluster) {
 }
 
 Status Controller::survey(state::Cluster& cluster) {
-  if (!cluster.config.has_network()) return {};
   HELIUM_TRY(survey_state_.read(cluster));
   const Listings listings =
       surveyor_.request_listings(cluster.config, daemons_up(detector(), placement::Subject::Kind::kSafekeeper));
@@ -133,7 +132,6 @@ Status Controller::survey(state::Cluster& cluster) {
 }
 
 Status Controller::maintain(state::Cluster& cluster) {
-  if (!cluster.config.has_network()) return {};
   const placement::Detector health = detector();
   const std::set<uint64_t> down = clients::load_avoided_daemons(cluster).down_safekeepers;
   HELIUM_TRY(clients::resume_missed_deletions(cluster, [&](uint64_t id) {
@@ -143,6 +141,7 @@ Status Controller::maintain(state::Cluster& cluster) {
   HELIUM_TRY(stored.read(cluster));
   const Status removed = stored.has_changed ? remove_outdated_records(cluster, *stored.records) : Status();
   if (!removed) stored.cache = {};  // The next run then sees a change, and retries.
+  if (policy_of(cluster.config, stored.records->settings).is_manual) return removed;
   HELIUM_TRY(secondary_orders_.send(cluster, *stored.records, stored.has_changed,
                                     daemons_up(health, placement::Subject::Kind::kPageserver)));
   return removed;
@@ -151,19 +150,19 @@ Status Controller::maintain(state::Cluster& cluster) {
 Status Controller::plan_and_act(state::Cluster& cluster) {
   const MutexLock jobs_lock(jobs_mutex_);
   HELIUM_ASSIGN(const state::Revision revision, cluster.state().records().revision());
-  HELIUM_TRY(plan_state_.read(cluster));
+  // The survey is older than the state, so the copies of a timeline that has just been deleted do not count as lost.
   const std::shared_ptr<const Survey> survey = [&] {
     const MutexLock lock(mutex_);
     return survey_;
   }();
+  HELIUM_TRY(plan_state_.read(cluster));
+
   placement::ClusterView daemons = view_daemons(cluster.config, *plan_state_.records, detector());
   (void)restarts_.mark_stopping_nodes(cluster, daemons);  // The next plan repeats it.
   const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
   const bool is_still_settled = settled_ && !plan_state_.has_changed && settled_->survey == survey &&
                                 settled_->policy == policy && placement::has_stayed_healthy(*view_, daemons);
-  // Without a network, the operator decides which storage daemons there are, and what is on them.
-  Status first_error =
-      !cluster.config.has_network() || is_still_settled ? Status() : place_storage(cluster, daemons, policy, survey);
+  Status first_error = is_still_settled ? Status() : place_storage(cluster, daemons, policy, survey);
 
   placement::PlacementStatus status = storage_status_;
   status.revision = revision;
@@ -180,6 +179,8 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
 Status Controller::place_storage(state::Cluster& cluster, const placement::ClusterView& daemons,
                                  const placement::Policy& policy, const std::shared_ptr<const Survey>& survey) {
   Records records = *plan_state_.records;
+  // A state that was restored from several machines can have moves to daemons that no longer exist.
+  if (policy.is_manual) std::erase_if(records.moves, [](const auto& each) { return each.first.tenant.is_valid(); });
   std::set<TenantTimelineId> running;
   for (const state::Endpoint& each : control::running_endpoints(cluster)) running.insert({each.tenant, each.timeline});
   placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
@@ -192,13 +193,14 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   };
   for (placement::TenantView& each : view.tenants) add_attempts(each.in_progress);
   for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
+  add_attempts(view.replacement);
 
   const placement::Millis now = monotonic_now();
   const placement::Plan plan = placement::plan(view, history_, now, policy);
   storage_status_ = describe_placement(cluster.config, view, plan, errors);
   metrics_.count_plan();
 
-  Status first_error = store_avoided_daemons(cluster, view);
+  Status first_error = policy.is_manual ? Status() : store_avoided_daemons(cluster, view);
   for (const placement::Move& move : plan.moves) {
     if (move.is_request()) continue;
     const Status committed = commit(cluster, move, policy);

@@ -7,6 +7,7 @@
 #include "control/clients/placement/choice.h"
 #include "control/controller/moves.h"
 #include "control/controller/report.h"
+#include "control/core/safekeeper_change.h"
 
 namespace helium::controller {
 namespace {
@@ -53,7 +54,7 @@ TEST(NewSafekeepers, GetAnIdAndPortsThatTheNodeHasNeverUsed) {
   state::ClusterConfig config = four_nodes();
   config.find_safekeeper(5)->role = state::SafekeeperRole::kRetired;
   config.nodes[2].port = 5455;
-  ASSERT_TRUE(add_safekeeper_to_node(config, 3));
+  ASSERT_TRUE(control::add_safekeeper_to_node(config, 3));
   EXPECT_EQ(config.safekeepers.back().id, 7u);
   EXPECT_EQ(config.safekeepers.back().advertised, (state::SafekeeperAddress{"host", 5456, 7677}));
 }

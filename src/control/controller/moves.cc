@@ -23,6 +23,7 @@
 #include "common/state/work_lock.h"
 #include "node/endpoints/old_primaries.h"
 #include "control/store/etcd/replica.h"
+#include "common/base/log.h"
 
 namespace helium::controller {
 namespace {
@@ -31,19 +32,6 @@ using placement::Move;
 using MoveKind = Move::Kind;
 
 Status outdated_move() { return fail(ErrorCode::kExists, "the state has changed since the move was planned"); }
-
-bool is_member_of(const state::TimelineConfig& timeline, uint64_t safekeeper) {
-  return std::ranges::count(timeline.members, safekeeper) > 0;
-}
-
-Status retire_unused_safekeeper(state::ClusterConfig& config, uint64_t id) {
-  for (const state::TenantConfig& tenant : config.tenants) {
-    if (std::ranges::any_of(tenant.timelines, [&](const auto& each) { return is_member_of(each, id); }))
-      return outdated_move();
-  }
-  config.find_safekeeper(id)->role = state::SafekeeperRole::kRetired;
-  return {};
-}
 
 Status remove_unused_pageserver(state::ClusterConfig& config, uint64_t id) {
   const auto needs_it = [&](const state::TenantConfig& each) { return each.pageserver == id || each.moving_to == id; };
@@ -58,8 +46,11 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
   const state::TenantConfig* tenant = config.find_tenant(move.tenant);
   if (move.tenant.is_valid() && tenant == nullptr) return outdated_move();
   switch (move.kind) {
-    case MoveKind::kAddSafekeeper: return add_safekeeper_to_node(config, move.to);
-    case MoveKind::kRetireSafekeeper: return retire_unused_safekeeper(config, move.from);
+    case MoveKind::kAddSafekeeper: return control::add_safekeeper_to_node(config, move.to);
+    case MoveKind::kRetireSafekeeper:
+      if (control::is_safekeeper_used(config, move.from)) return outdated_move();
+      config.find_safekeeper(move.from)->role = state::SafekeeperRole::kRetired;
+      return {};
     case MoveKind::kRemovePageserver: return remove_unused_pageserver(config, move.from);
     case MoveKind::kFinishFilling: return stage_filled_pageserver(cluster, move.to);
     case MoveKind::kSetSecondary: stage_secondary(cluster, move.tenant, move.to); return {};
@@ -69,6 +60,10 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
     case MoveKind::kFailOver:
       // A pageserver that has failed is no longer new, so it takes no tenants back.
       if (move.reason == Move::Reason::kDown) HELIUM_TRY(stage_filled_pageserver(cluster, move.from));
+      break;
+    case MoveKind::kReplaceSafekeeper:
+      // A safekeeper stops being active when the operator begins to replace it.
+      if (config.find_safekeeper(move.from)->role != state::SafekeeperRole::kActive) return outdated_move();
       break;
     default:
       if (config.find_timeline(key_of(move)) == nullptr) return outdated_move();
@@ -91,24 +86,18 @@ Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move
   while (move.reason >= Move::Reason::kDraining && !move.is_abort && !backup::upload_state(cluster)) {
     if (!sleep_unless_stopped(stop, std::chrono::seconds(5))) break;
   }
-  // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
-  (void)control::stop_frozen(cluster, control::endpoints_on(cluster, key_of(move)));
-  const state::TimelineConfig* stored = cluster.config.find_timeline(key_of(move));
-  if (stored == nullptr) return fail(ErrorCode::kNotFound, "the timeline has been deleted");
-  const state::TimelineConfig timeline = *stored;
-  walclient::MembershipChange::Config request;
-  request.id = random_id<ChangerId>();
-  request.abort = move.is_abort;
-  for (const wire::Member& member : clients::known_members(cluster.config)) {
-    if (member.id == move.to || is_member_of(timeline, member.id)) request.known.push_back(member);
-    if (member.id == move.to && !move.is_abort) request.add = member;
-  }
-  if (!move.is_abort) request.remove = move.from;
-  if (!move.is_abort && request.add.id == 0) return fail(ErrorCode::kInvalid, "the new member does not exist");
-  Result<wire::Membership> changed = clients::run_membership_change(
-      cluster.config, move.tenant, timeline, std::move(request), [](const std::string&) {}, stop);
+  Result<wire::Membership> changed = control::change_member(
+      cluster, {key_of(move), move.from, move.to}, move.is_abort, [](const std::string&) {}, stop);
   if (!changed && changed.error().code == ErrorCode::kTimeout) (void)hold_election_if_idle(cluster, key_of(move));
   return changed;
+}
+
+// A replacement ends by retiring the old safekeeper, or the new one if the operator aborts it.
+Status continue_replacement(state::Cluster& cluster, const Move& move) {
+  const auto *old = cluster.config.find_safekeeper(move.from), *added = cluster.config.find_safekeeper(move.to);
+  if (old == nullptr || old->role == state::SafekeeperRole::kRetired) return {};
+  if (added != nullptr && added->role == state::SafekeeperRole::kRetired) return {};
+  return control::replace_safekeeper(cluster, {move.from, move.to});
 }
 
 Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const TimelineSurvey& survey) {
@@ -116,7 +105,7 @@ Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const 
   HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));
   const state::ClusterConfig& config = cluster.config;
   const state::TimelineConfig* timeline = config.find_timeline(key_of(move));
-  if (timeline == nullptr || is_member_of(*timeline, move.from)) return {};
+  if (timeline == nullptr || std::ranges::count(timeline->members, move.from) > 0) return {};
   // The newcomer of an aborted change may be the only one that has seen that change's generation.
   const uint32_t generation = std::max(survey.generation, survey.other_copies.at(move.from));
   const Result<std::string> response =
@@ -127,37 +116,11 @@ Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const 
 
 }  // namespace
 
-Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node) {
-  state::SafekeeperConfig added{.node = node};
-  std::set<uint16_t> used;
-  for (const state::SafekeeperConfig& each : config.safekeepers) {
-    added.id = std::max(added.id, each.id + 1);
-    if (each.node != node) continue;
-    // The ports of retired safekeepers are not used again, because old memberships still name them.
-    used.insert({each.pg_port, each.http_port});
-    added.pg_port = std::max(added.pg_port, each.pg_port);
-    added.http_port = std::max(added.http_port, each.http_port);
-  }
-  const state::NodeConfig* host = config.find_node(node);
-  if (host == nullptr || used.empty()) return outdated_move();
-  used.insert(host->port);
-  for (const state::PageserverConfig& each : config.pageservers) {
-    if (each.node == node) used.insert({each.port, each.http_port});
-  }
-  for (uint16_t* port : {&added.pg_port, &added.http_port}) {
-    while (*port != 0 && (used.contains(*port) || (node == config.own_node && state::port_owner(config, *port))))
-      ++*port;
-    if (*port == 0) return fail(ErrorCode::kInvalid, fmt::format("node '{}' has no port for a safekeeper", host->name));
-    used.insert(*port);
-  }
-  added.advertised = {host->host, added.pg_port, added.http_port};
-  config.safekeepers.push_back(std::move(added));
-  return {};
-}
-
 Status commit_move(state::Cluster& cluster, const Move& move) {
   const auto apply = [&](state::ClusterConfig&) { return apply_to_state(cluster, move); };
   HELIUM_TRY(move.tenant.is_valid() ? cluster.update(move.tenant, apply) : cluster.update(apply));
+  if (move.kind == MoveKind::kReplaceSafekeeper)
+    log::warn("a safekeeper has lost WAL and is being replaced", {{"old", move.from}, {"new", move.to}});
   const bool changes_safekeepers = move.kind == MoveKind::kAddSafekeeper || move.kind == MoveKind::kRetireSafekeeper;
   return changes_safekeepers ? state::publish_trust(cluster) : Status();
 }
@@ -166,10 +129,8 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
                                                      const std::stop_token& stop) {
   Status done;
   switch (move.kind) {
-    case MoveKind::kChangeMember: {
-      HELIUM_ASSIGN(wire::Membership membership, change_member(cluster, move, stop));
-      return std::optional(std::move(membership));
-    }
+    case MoveKind::kChangeMember: return change_member(cluster, move, stop);
+    case MoveKind::kReplaceSafekeeper: done = continue_replacement(cluster, move); break;
     case MoveKind::kFailOver: done = control::fail_over_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kMigrate: done = control::migrate_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, key_of(move), move.to); break;

@@ -26,7 +26,4 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
 Status finish_move(state::Cluster& cluster, const placement::Move& move,
                    const std::optional<wire::Membership>& membership);
 
-// Adds a safekeeper with a new id and unused ports to a node that has one. Does no I/O.
-Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node);
-
 }  // namespace helium::controller

@@ -56,7 +56,8 @@ placement::Policy policy_of(const state::ClusterConfig& config, const Settings& 
           .replace_after = std::chrono::seconds(settings.replace_after_seconds),
           .failover_window = std::chrono::seconds(settings.failover_window_seconds),
           .replaces_safekeepers = config.control.replaces_safekeepers,
-          .is_paused = settings.is_paused};
+          .is_paused = settings.is_paused,
+          .is_manual = !config.has_network()};
 }
 
 void update_detector(placement::Detector& detector, const state::ClusterConfig& config,
@@ -104,7 +105,7 @@ std::set<uint64_t> daemons_up(const placement::Detector& detector, Subject::Kind
 
 placement::ClusterView view_daemons(const state::ClusterConfig& config, const Records& records,
                                     const placement::Detector& detector) {
-  placement::ClusterView view;
+  placement::ClusterView view{.replacement = move_in_progress(records, {})};
   std::map<std::string, uint32_t> zones;
   for (const state::NodeConfig& node : config.nodes) {
     const uint32_t zone = zones.emplace(node.zone, static_cast<uint32_t>(zones.size())).first->second;
@@ -112,6 +113,7 @@ placement::ClusterView view_daemons(const state::ClusterConfig& config, const Re
                           agreed_health(detector, {Subject::Kind::kNode, node.id})});
   }
   for (const state::SafekeeperConfig& each : config.safekeepers) {
+    view.next_safekeeper_id = std::max(view.next_safekeeper_id, each.id + 1);
     if (each.role == state::SafekeeperRole::kRetired) continue;
     view.safekeepers.push_back({each.id, each.node, agreed_health(detector, {Subject::Kind::kSafekeeper, each.id}),
                                 each.role == state::SafekeeperRole::kSpare});

@@ -24,9 +24,9 @@ constexpr const char* kSettingsId = "settings";
 constexpr const char* kFilledId = "filled_pageservers";
 
 // These names are stored. They are in the order of their enums.
-constexpr const char* kKindNames[] = {"change_member",  "fail_over",         "migrate",           "set_secondary",
-                                      "add_safekeeper", "retire_safekeeper", "remove_pageserver", "finish_filling",
-                                      "create_copy",    "remove_copy",       "drop_tenant"};
+constexpr const char* kKindNames[] = {"change_member",  "replace_safekeeper", "fail_over",         "migrate",
+                                      "set_secondary",  "add_safekeeper",     "retire_safekeeper", "remove_pageserver",
+                                      "finish_filling", "create_copy",        "remove_copy",       "drop_tenant"};
 constexpr const char* kReasonNames[] = {"",           "lost",     "removed", "down",    "too_few",
                                         "called_off", "draining", "zones",   "surplus", "balance"};
 
@@ -38,6 +38,7 @@ struct StoredMove {
 HELIUM_REQUIRED_FIELDS(StoredMove, kind, reason, from, to, is_abort)
 
 state::Document owned_document(const char* kind, const TenantTimelineId& key, std::string body) {
+  if (!key.tenant.is_valid()) return {kind, "cluster", "", std::move(body)};
   return {kind, key.timeline.is_valid() ? to_string(key.timeline) : to_string(key.tenant), to_string(key.tenant),
           std::move(body)};
 }
@@ -48,8 +49,10 @@ Result<std::map<TenantTimelineId, Body>> load_owned(const state::Cluster& cluste
   std::map<TenantTimelineId, Body> bodies;
   for (const state::Document& document : documents) {
     TenantTimelineId key;
-    HELIUM_ASSIGN(key.tenant, parse_tenant_id(document.owner));
-    if (document.id != document.owner) {
+    if (!document.owner.empty()) {
+      HELIUM_ASSIGN(key.tenant, parse_tenant_id(document.owner));
+    }
+    if (key.tenant.is_valid() && document.id != document.owner) {
       HELIUM_ASSIGN(key.timeline, parse_timeline_id(document.id));
     }
     HELIUM_ASSIGN(bodies[key], decode_document<Body>(kind, document.body));

@@ -27,7 +27,8 @@ struct Records {
   std::set<uint64_t> filled_pageservers;  // The pageservers that are no longer new.
   std::map<TenantTimelineId, std::vector<uint64_t>> former_members;
   std::map<TenantId, uint64_t> secondaries;
-  std::map<TenantTimelineId, placement::Move> moves;  // The key of a tenant's move has no timeline.
+  // The key of a tenant's move has no timeline, and that of a safekeeper's replacement is empty.
+  std::map<TenantTimelineId, placement::Move> moves;
 };
 Result<Records> load_records(const state::Cluster& cluster);
 

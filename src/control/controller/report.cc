@@ -192,6 +192,9 @@ std::string describe_move(const state::ClusterConfig& config, const placement::M
       return fmt::format("moving {}{} to {}{}", object,
                          move.from == 0 ? "" : " from " + name_safekeeper(config, move.from),
                          name_safekeeper(config, move.to), explain_reason(move.reason));
+    case kReplaceSafekeeper:
+      return fmt::format("replacing {} with safekeeper {}{}", name_safekeeper(config, move.from), move.to,
+                         explain_reason(move.reason));
     case kFailOver:
     case kMigrate:
       return fmt::format("{} {} from {} to {}{}", move.kind == kMigrate ? "moving" : "failing over", object,
@@ -232,6 +235,7 @@ placement::PlacementStatus describe_placement(const state::ClusterConfig& config
   };
   for (const placement::TenantView& tenant : view.tenants) add(tenant.in_progress);
   for (const placement::TimelineView& timeline : view.timelines) add(timeline.in_progress);
+  add(view.replacement);
   status.is_settled = status.moves.empty() && plan.moves.empty() && is_everything_known(view);
   return status;
 }

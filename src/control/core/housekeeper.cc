@@ -23,6 +23,7 @@
 #include "control/store/endpoint_records.h"
 #include "common/state/log_limiter.h"
 #include "control/store/branch_records.h"
+#include "control/clients/placement/choice.h"
 
 namespace helium::control {
 namespace {
@@ -63,12 +64,13 @@ void log_job_failure(const Status& status) {
     log::warn("housekeeping failed and will be retried", {{"error", status.error()}});
 }
 
-// Deletes purged timelines at the safekeepers, but only if all of them respond. A stopped safekeeper receives the
-// deletions when it is started. On several machines, finish_deletions() skips the safekeepers that are down.
+// Deletes purged timelines at the safekeepers, but only if all of them respond or are recorded as down. The others
+// receive the deletions when they are started.
 Status finish_purges(state::Cluster& cluster) {
-  const state::ClusterConfig& config = cluster.config;
-  if (!config.has_network() && clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
-    return {};
+  const std::set<uint64_t> down = clients::load_avoided_daemons(cluster).down_safekeepers;
+  for (const uint64_t id : cluster.config.active_safekeepers()) {
+    if (!down.contains(id) && !clients::get_json_from_safekeeper(cluster.config, id, "/v1/status")) return {};
+  }
   return clients::finish_deletions(cluster);
 }
 

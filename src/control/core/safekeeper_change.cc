@@ -1,6 +1,6 @@
 #include "control/core/safekeeper_change.h"
 
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 
@@ -19,40 +19,19 @@
 namespace helium::control {
 namespace {
 
-using walclient::MembershipChange;
+using state::SafekeeperRole;
 
 bool contains_id(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
 
-// Returns a port for a new safekeeper: the first free one above the highest value that the field `port` (pg_port or
-// http_port) has among the existing safekeepers.
-uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::SafekeeperConfig::* port) {
-  uint16_t candidate = 0;
-  for (const state::SafekeeperConfig& safekeeper : config.safekeepers)
-    candidate = std::max(candidate, safekeeper.*port);
-  const auto is_configured = [&](uint16_t number) {
-    return std::ranges::any_of(config.safekeepers, [&](const state::SafekeeperConfig& safekeeper) {
-      return safekeeper.pg_port == number || safekeeper.http_port == number;
-    });
-  };
-  do {
-    ++candidate;
-  } while (candidate < UINT16_MAX && (is_configured(candidate) || !process::is_port_free({config.host, candidate})));
-  return candidate;
-}
-
-// Adds a safekeeper to `config` as a spare, which holds no timelines until it replaces another safekeeper. The caller
-// must hold the cluster lock and store the configuration afterwards.
-Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig& config, uint64_t id,
-                            const SafekeeperAddOptions& options) {
-  state::SafekeeperConfig added;
-  added.id = id;
-  added.pg_port = options.pg_port.value_or(next_free_port(config, &state::SafekeeperConfig::pg_port));
-  added.http_port = options.http_port.value_or(next_free_port(config, &state::SafekeeperConfig::http_port));
-  added.role = state::SafekeeperRole::kSpare;
-  added.node = config.own_node;
-  config.safekeepers.push_back(added);
-  HELIUM_TRY(state::check_ports_differ(config));
-  return make_dirs(cluster.safekeeper_files(id).dir);
+// Adds a spare safekeeper on this node, which holds no timelines until it replaces another safekeeper. Without `id`,
+// it gets the next one. Call it within Cluster::update().
+Status add_spare_safekeeper(state::Cluster& cluster, std::optional<uint64_t> id, const SafekeeperAddOptions& options) {
+  HELIUM_TRY(add_safekeeper_to_node(cluster.config, cluster.config.own_node, options));
+  state::SafekeeperConfig& added = cluster.config.safekeepers.back();
+  added.id = id.value_or(added.id);
+  added.role = SafekeeperRole::kSpare;
+  HELIUM_TRY(state::check_ports_differ(cluster.config));
+  return make_dirs(cluster.safekeeper_files(added.id).dir);
 }
 
 Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
@@ -63,29 +42,24 @@ Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
   return node::start_daemons({std::move(daemon)});
 }
 
-// Validates both safekeeper ids, and adds the new safekeeper if it does not exist.
+// Validates both safekeeper ids, and adds the new safekeeper if it does not exist. Call it within Cluster::update().
 Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  const auto list_safekeeper_ids = [&] {
-    std::string text;
-    for (const state::SafekeeperConfig& each : cluster.config.safekeepers) {
-      if (each.role != state::SafekeeperRole::kRetired) text += fmt::format("{}{}", text.empty() ? "" : ", ", each.id);
-    }
-    return text;
-  };
   if (options.old_id == options.new_id || options.new_id == 0) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("safekeeper {} cannot be replaced by {}", options.old_id, options.new_id),
                 "The replacement needs its own ID. Create one with 'helium admin safekeeper add'.");
   }
   if (cluster.config.find_safekeeper(options.old_id) == nullptr) {
+    std::vector<uint64_t> ids;
+    for (const state::SafekeeperConfig& each : cluster.config.safekeepers) {
+      if (each.role != SafekeeperRole::kRetired) ids.push_back(each.id);
+    }
     return fail(ErrorCode::kNotFound,
-                fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, list_safekeeper_ids()));
+                fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, fmt::join(ids, ", ")));
   }
   if (options.abort) return {};
   const state::SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
-  if (added != nullptr && added->role == state::SafekeeperRole::kRetired) {
+  if (added != nullptr && added->role == SafekeeperRole::kRetired) {
     return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
                 "Create a new safekeeper with 'helium admin safekeeper add'.");
   }
@@ -98,119 +72,86 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
                   "Choose a safekeeper that is not a member, or create one with 'helium admin safekeeper add'.");
     }
   }
-  if (added == nullptr) {
-    HELIUM_TRY(add_spare_safekeeper(cluster, cluster.config, options.new_id, {}));
-    HELIUM_TRY(cluster.store());
-  }
-  return {};
-}
-
-// Records the timeline's new membership in the cluster's state, so that computes can find the members.
-Status store_membership(state::Cluster& cluster, const TenantId& tenant, const TimelineId& id,
-                        const wire::Membership& membership) {
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
-    state::TenantConfig* found = config.find_tenant(tenant);
-    state::TimelineConfig* timeline = found == nullptr ? nullptr : found->find_timeline(id);
-    if (timeline != nullptr) record_membership(*timeline, membership);
-    return {};
-  });
-}
-
-bool is_used(const state::ClusterConfig& config, uint64_t safekeeper_id) {
-  return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
-    return std::ranges::any_of(tenant.timelines,
-                               [&](const auto& each) { return contains_id(each.members, safekeeper_id); });
-  });
+  return added == nullptr ? add_spare_safekeeper(cluster, options.new_id, {}) : Status();
 }
 
 // Finishes interrupted timeline creations, because a membership change needs a majority that has the timeline.
 void finish_interrupted_creations(state::Cluster& cluster, uint64_t old_id) {
   const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const state::SafekeeperConfig& each : safekeepers) {
-    if (each.id == old_id || each.role != state::SafekeeperRole::kActive) continue;
+    if (each.id == old_id || each.role != SafekeeperRole::kActive) continue;
     if (const Status created = clients::create_missed_timelines(cluster, each.id); !created)
       print_line("{}", created.error().full_text());
   }
 }
 
-struct ReplacementOutcome {
-  size_t changed = 0;
-  std::vector<std::string> failed;
-  bool all_rejected = false;  // True if every timeline rejected the request as invalid.
-};
-
-Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
-                           const state::TimelineConfig& timeline, const std::string& name) {
-  // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
-  (void)stop_frozen(cluster, endpoints_on(cluster, {tenant, timeline.id}));
-  MembershipChange::Config request;
-  request.id = random_id<ChangerId>();
-  request.abort = options.abort;
-  request.known = clients::known_members(cluster.config);
-  if (!options.abort) {
-    request.remove = options.old_id;
-    request.add = *wire::find_member(request.known, options.new_id);
-  }
+Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantTimelineId& id,
+                           const std::string& name) {
+  const auto print = [&](const std::string& line) { print_line("{}: {}", name, line); };
   HELIUM_ASSIGN(const wire::Membership membership,
-                clients::run_membership_change(cluster.config, tenant, timeline, std::move(request),
-                                               [&](const std::string& line) { print_line("{}: {}", name, line); }));
-  return store_membership(cluster, tenant, timeline.id, membership);
+                change_member(cluster, {id, options.old_id, options.new_id}, options.abort, print));
+  // Computes find the members in the cluster's state.
+  return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
+    if (state::TimelineConfig* timeline = config.find_timeline(id)) record_membership(*timeline, membership);
+    return {};
+  });
 }
 
-ReplacementOutcome replace_on_all_timelines(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  ReplacementOutcome outcome{.all_rejected = true};
+// Returns the number of changed timelines. The error is kInvalid only if every timeline has rejected the request.
+Result<size_t> replace_on_all_timelines(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  size_t changed = 0;
+  std::vector<std::string> failures;
+  bool have_all_rejected = true;
   const state::SharedList<state::TenantConfig> tenants = cluster.config.tenants;
   for (const state::TenantConfig& tenant : tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.members.empty()) continue;  // The members are chosen at the branch's first start.
       if (!contains_id(timeline.members, options.old_id) && !contains_id(timeline.members, options.new_id)) continue;
-      const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));
       if (const Status wanted = state::check_not_interrupted(); !wanted)
-        return {outcome.changed, {wanted.error().message}};
+        return fail(ErrorCode::kUnavailable, wanted.error().message);
+      const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));
+      const Status done = replace_on_timeline(cluster, options, {tenant.id, timeline.id}, name);
+      have_all_rejected &= !done && done.error().code == ErrorCode::kInvalid;
+      if (done) ++changed;
       // Continue after a failure, because the other timelines still need the replacement.
-      if (const Status done = replace_on_timeline(cluster, options, tenant.id, timeline, name)) {
-        ++outcome.changed;
-      } else {
-        outcome.failed.push_back(fmt::format("{}: {}", name, done.error().full_text()));
-        if (done.error().code != ErrorCode::kInvalid) outcome.all_rejected = false;
-      }
+      if (!done) failures.push_back(fmt::format("{}: {}", name, done.error().full_text()));
     }
   }
-  if (outcome.changed > 0 || outcome.failed.empty()) outcome.all_rejected = false;
-  return outcome;
+  if (failures.empty()) return changed;
+  return fail(have_all_rejected ? ErrorCode::kInvalid : ErrorCode::kUnavailable,
+              fmt::format("{}", fmt::join(failures, "; ")));
 }
 
-// Makes the new safekeeper active and the old one spare. Timelines that are created during the replacement then use the
-// new one, so none is left on the old one. restore_roles() undoes this if the request is rejected.
-Status switch_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options, state::ClusterConfig& before) {
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
-    before = config;
-    config.find_safekeeper(options.new_id)->role = state::SafekeeperRole::kActive;
-    state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
-    if (old->role == state::SafekeeperRole::kActive) old->role = state::SafekeeperRole::kSpare;
+// Makes the new safekeeper active and the old one spare first. Timelines that are created during the replacement then
+// use the new one, so none is left on the old one. The roles are restored if the request is rejected.
+Result<size_t> hand_over_timelines(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  std::map<uint64_t, SafekeeperRole> before;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    SafekeeperRole &old = config.find_safekeeper(options.old_id)->role,
+                   &added = config.find_safekeeper(options.new_id)->role;
+    before = {{options.old_id, old}, {options.new_id, added}};
+    added = SafekeeperRole::kActive;
+    if (old == SafekeeperRole::kActive) old = SafekeeperRole::kSpare;
     return {};
-  });
-}
-
-Status restore_roles(state::Cluster& cluster, const SafekeeperReplaceOptions& options,
-                     const state::ClusterConfig& before) {
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
-    for (const uint64_t id : {options.old_id, options.new_id}) {
-      config.find_safekeeper(id)->role =
-          is_used(config, id) ? state::SafekeeperRole::kActive : before.find_safekeeper(id)->role;
-    }
+  }));
+  const Result<size_t> changed = replace_on_all_timelines(cluster, options);
+  if (changed || changed.error().code != ErrorCode::kInvalid) return changed;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    for (const auto& [id, role] : before)
+      config.find_safekeeper(id)->role = is_safekeeper_used(config, id) ? SafekeeperRole::kActive : role;
     return {};
-  });
+  }));
+  return fail(ErrorCode::kUnavailable, changed.error().message);
 }
 
-Status finish_abort(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+Status abort_replacement(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
+  HELIUM_TRY(replace_on_all_timelines(cluster, options));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
-    if (is_used(config, options.old_id)) old->role = state::SafekeeperRole::kActive;
+    if (is_safekeeper_used(config, options.old_id)) old->role = SafekeeperRole::kActive;
     // After an aborted replacement, the new safekeeper may hold incomplete copies of the WAL, which are useless. Retire
     // it unless a timeline uses it. A later replacement must use a different safekeeper.
     state::SafekeeperConfig* added = config.find_safekeeper(options.new_id);
-    if (added != nullptr && !is_used(config, options.new_id)) added->role = state::SafekeeperRole::kRetired;
+    if (added != nullptr && !is_safekeeper_used(config, options.new_id)) added->role = SafekeeperRole::kRetired;
     return {};
   }));
   print_line("no unfinished replacement remains");
@@ -219,7 +160,7 @@ Status finish_abort(state::Cluster& cluster, const SafekeeperReplaceOptions& opt
 
 Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    config.find_safekeeper(id)->role = state::SafekeeperRole::kRetired;
+    config.find_safekeeper(id)->role = SafekeeperRole::kRetired;
     return {};
   }));
   HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
@@ -232,6 +173,32 @@ Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
 
 }  // namespace
 
+bool is_safekeeper_used(const state::ClusterConfig& config, uint64_t id) {
+  return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
+    return std::ranges::any_of(tenant.timelines, [&](const auto& each) { return contains_id(each.members, id); });
+  });
+}
+
+Result<wire::Membership> change_member(state::Cluster& cluster, const clients::MemberChange& change, bool is_abort,
+                                       const std::function<void(const std::string&)>& report_progress,
+                                       const std::stop_token& stop) {
+  // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
+  (void)stop_frozen(cluster, endpoints_on(cluster, change.id));
+  const state::TimelineConfig* timeline = std::as_const(cluster.config).find_timeline(change.id);
+  if (timeline == nullptr) return fail(ErrorCode::kNotFound, "the timeline has been deleted");
+  walclient::MembershipChange::Config request;
+  request.id = random_id<ChangerId>();
+  request.abort = is_abort;
+  for (const wire::Member& member : clients::known_members(cluster.config)) {
+    if (member.id == change.to || contains_id(timeline->members, member.id)) request.known.push_back(member);
+    if (member.id == change.to && !is_abort) request.add = member;
+  }
+  if (!is_abort) request.remove = change.from;
+  if (!is_abort && request.add.id == 0) return fail(ErrorCode::kInvalid, "the new member does not exist");
+  return clients::run_membership_change(cluster.config, change.id.tenant, *timeline, std::move(request),
+                                        report_progress, stop);
+}
+
 void record_membership(state::TimelineConfig& timeline, const wire::Membership& membership) {
   std::vector<uint64_t> before = std::exchange(timeline.members, {});
   for (const wire::Member& member : membership.members) timeline.members.push_back(member.id);
@@ -240,18 +207,46 @@ void record_membership(state::TimelineConfig& timeline, const wire::Membership& 
   for (const wire::Member& member : membership.members) {
     // A new member has already received the timeline through the membership change. Add it to confirmed_by, so that
     // it is never sent a request to create the timeline.
-    const bool is_new = std::ranges::find(before, member.id) == before.end();
-    const bool is_confirmed = std::ranges::find(timeline.confirmed_by, member.id) != timeline.confirmed_by.end();
-    if (is_new && !is_confirmed) timeline.confirmed_by.push_back(member.id);
+    if (!contains_id(before, member.id) && !contains_id(timeline.confirmed_by, member.id))
+      timeline.confirmed_by.push_back(member.id);
   }
 }
 
+Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node, const SafekeeperAddOptions& options) {
+  state::SafekeeperConfig added{.node = node};
+  std::set<uint16_t> used;
+  for (const state::SafekeeperConfig& each : config.safekeepers) {
+    added.id = std::max(added.id, each.id + 1);
+    if (each.node != node) continue;
+    // The ports of retired safekeepers are not used again, because old memberships still name them.
+    used.insert({each.pg_port, each.http_port});
+    added.pg_port = std::max(added.pg_port, each.pg_port);
+    added.http_port = std::max(added.http_port, each.http_port);
+  }
+  const state::NodeConfig* host = config.find_node(node);
+  if (host == nullptr || used.empty()) return fail(ErrorCode::kExists, "the node no longer has safekeepers");
+  used.insert(host->port);
+  for (const state::PageserverConfig& each : config.pageservers) {
+    if (each.node == node) used.insert({each.port, each.http_port});
+  }
+  const auto is_taken_here = [&](uint16_t port) {
+    return state::port_owner(config, port) || !process::is_port_free({config.host, port});
+  };
+  for (uint16_t* port : {&added.pg_port, &added.http_port}) {
+    while (*port != 0 && (used.contains(*port) || (node == config.own_node && is_taken_here(*port)))) ++*port;
+    if (*port == 0) return fail(ErrorCode::kInvalid, fmt::format("node '{}' has no port for a safekeeper", host->name));
+    used.insert(*port);
+  }
+  added.pg_port = options.pg_port.value_or(added.pg_port);
+  added.http_port = options.http_port.value_or(added.http_port);
+  if (!host->host.empty()) added.advertised = {host->host, added.pg_port, added.http_port};
+  config.safekeepers.push_back(std::move(added));
+  return {};
+}
+
 Result<uint64_t> add_safekeeper(state::Cluster& cluster, const SafekeeperAddOptions& options) {
-  uint64_t id = 1;
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) {
-    for (const state::SafekeeperConfig& each : config.safekeepers) id = std::max(id, each.id + 1);
-    return add_spare_safekeeper(cluster, config, id, options);
-  }));
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig&) { return add_spare_safekeeper(cluster, {}, options); }));
+  const uint64_t id = cluster.config.safekeepers.back().id;
   HELIUM_TRY(ensure_safekeeper_running(cluster, id));
   return id;
 }
@@ -260,23 +255,13 @@ Status replace_safekeeper(state::Cluster& cluster, const SafekeeperReplaceOption
   // An interrupted command may still be changing a timeline.
   HELIUM_ASSIGN(const state::WorkLock lock,
                 state::WorkLock::acquire(cluster, fmt::format("the replacement of safekeeper {}", options.old_id)));
-  HELIUM_TRY(prepare_replacement(cluster, options));
-  if (!options.abort) {
-    HELIUM_TRY(ensure_safekeeper_running(cluster, options.new_id));
-    finish_interrupted_creations(cluster, options.old_id);
-  }
-  state::ClusterConfig before;
-  if (!options.abort) HELIUM_TRY(switch_roles(cluster, options, before));
-  const ReplacementOutcome outcome = replace_on_all_timelines(cluster, options);
-  if (!outcome.failed.empty()) {
-    if (outcome.all_rejected && !options.abort) HELIUM_TRY(restore_roles(cluster, options, before));
-    std::string text;
-    for (const std::string& each : outcome.failed) text += (text.empty() ? "" : "; ") + each;
-    return fail(ErrorCode::kUnavailable, std::move(text));
-  }
-  if (options.abort) return finish_abort(cluster, options);
-  print_line("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
-             outcome.changed, outcome.changed == 1 ? "" : "s");
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig&) { return prepare_replacement(cluster, options); }));
+  if (options.abort) return abort_replacement(cluster, options);
+  HELIUM_TRY(ensure_safekeeper_running(cluster, options.new_id));
+  finish_interrupted_creations(cluster, options.old_id);
+  HELIUM_ASSIGN(const size_t changed, hand_over_timelines(cluster, options));
+  print_line("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id, changed,
+             changed == 1 ? "" : "s");
   return retire_safekeeper(cluster, options.old_id);
 }
 

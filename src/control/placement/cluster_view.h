@@ -4,6 +4,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <vector>
@@ -18,8 +19,10 @@ struct Move {
     // These moves are stored before they begin, and removed when they have finished. A timeline or a tenant has at most
     // one, so a new one supersedes the previous one.
     kChangeMember,  // Replaces safekeeper `from` of the timeline with `to`. Without `from`, it only adds a member.
-    kFailOver,      // Attaches the tenant at pageserver `to`, without a request to `from`.
-    kMigrate,       // Moves the tenant from pageserver `from`, which serves it until `to` has caught up.
+    // Replaces safekeeper `from` with `to` in all timelines, and retires it. It adds `to` if that does not exist.
+    kReplaceSafekeeper,
+    kFailOver,  // Attaches the tenant at pageserver `to`, without a request to `from`.
+    kMigrate,   // Moves the tenant from pageserver `from`, which serves it until `to` has caught up.
     // These moves only change the stored state.
     kSetSecondary,      // Makes pageserver `to` the tenant's secondary.
     kAddSafekeeper,     // Adds a safekeeper with a new id on node `to`.
@@ -96,6 +99,8 @@ struct TimelineView {
   bool is_running = false;
   bool has_other_membership = false;  // True if a member reports an unfinished change, or one that the state lacks.
   std::optional<MoveInProgress> in_progress{};
+
+  bool has_member(uint64_t safekeeper) const { return std::ranges::count(members, safekeeper, &MemberView::id) > 0; }
 };
 
 struct TenantView {
@@ -115,6 +120,8 @@ struct ClusterView {
   std::vector<DaemonView> safekeepers, pageservers;  // Sorted by id.
   std::vector<TimelineView> timelines;               // Only those that have members.
   std::vector<TenantView> tenants;
+  uint64_t next_safekeeper_id = 1;              // Higher than the ids of all safekeepers, including retired ones.
+  std::optional<MoveInProgress> replacement{};  // Only one kReplaceSafekeeper runs at a time.
 };
 
 }  // namespace helium::placement

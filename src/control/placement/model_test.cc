@@ -568,6 +568,7 @@ class Schedule {
     const size_t i = move.tenant.bytes[0] - size_t{1};
     switch (move.kind) {
       case Kind::kChangeMember: return begin_change(i, move);
+      case Kind::kReplaceSafekeeper: return require(false, "only a manual placement replaces a whole safekeeper");
       case Kind::kFailOver:
       case Kind::kMigrate: return begin_tenant_move(i, move);
       case Kind::kSetSecondary:

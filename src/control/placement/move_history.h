@@ -36,20 +36,59 @@ struct Plan {
   std::vector<Violation> violations;
 };
 
-// When the recent moves began. The brakes need it. It is not stored, so a restart of the control plane empties it.
-class MoveHistory {
+// Remembers until when the next move of each object must wait.
+template <typename Key>
+class Delays {
  public:
-  // Call it for each move that has been stored.
-  void record(const Move& move, Millis now, const Policy& policy);
-
-  bool may_fail_over(const TenantId& tenant, Millis now) const;
-  bool may_migrate(const TenantId& tenant, Millis now) const;
-  bool may_add_safekeeper(uint64_t node, Millis now) const;
-  bool delays_any_move(Millis now) const;
+  void add(const Key& key, Millis now, Millis delay) {
+    std::erase_if(ends_, [now](const auto& each) { return each.second <= now; });
+    ends_[key] = now + delay;
+  }
+  bool is_due(const Key& key, Millis now) const { return !ends_.contains(key) || ends_.at(key) <= now; }
+  bool are_all_due(Millis now) const {
+    return std::ranges::all_of(ends_, [now](const auto& each) { return each.second <= now; });
+  }
 
  private:
-  std::map<TenantId, Millis> last_failover_, next_failover_, next_migration_;
-  std::map<uint64_t, Millis> next_safekeeper_;
+  std::map<Key, Millis> ends_;
+};
+
+// Delays a tenant or an endpoint that has failed over twice within the policy's window. It may be what crashes nodes.
+template <typename Key>
+class FailoverDelays : public Delays<Key> {
+ public:
+  void record_failover(const Key& key, Millis now, const Policy& policy) {
+    if (!windows_.is_due(key, now)) this->add(key, now, policy.failover_window);
+    windows_.add(key, now, policy.failover_window);
+  }
+
+ private:
+  Delays<Key> windows_;
+};
+
+// The delays that recent moves of storage cause. They are not stored, so a restart of the control plane ends them.
+struct MoveHistory {
+  FailoverDelays<TenantId> failovers;
+  Delays<TenantId> migrations;
+  Delays<uint64_t> new_safekeepers;  // By node.
+  // By safekeeper. Without this delay, a disk that keeps losing data would get new safekeepers without end, and an
+  // aborted replacement would begin again at once.
+  Delays<uint64_t> replacements;
+
+  // Call it for each move that has been stored.
+  void record(const Move& move, Millis now, const Policy& policy) {
+    if (move.kind == Move::Kind::kAddSafekeeper) new_safekeepers.add(move.to, now, policy.new_safekeeper_interval);
+    if (move.kind == Move::Kind::kReplaceSafekeeper) {
+      for (const uint64_t id : {move.from, move.to}) replacements.add(id, now, policy.new_safekeeper_interval);
+    }
+    if (move.kind != Move::Kind::kFailOver) return;
+    if (move.reason == Move::Reason::kCalledOff) migrations.add(move.tenant, now, policy.migration_retry_delay);
+    if (move.reason == Move::Reason::kDown) failovers.record_failover(move.tenant, now, policy);
+  }
+  bool delays_any_move(Millis now) const {
+    return !failovers.are_all_due(now) || !migrations.are_all_due(now) || !new_safekeepers.are_all_due(now) ||
+           !replacements.are_all_due(now);
+  }
 };
 
 }  // namespace helium::placement

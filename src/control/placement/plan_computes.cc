@@ -36,18 +36,6 @@ bool have_most_compute_nodes_just_failed(std::span<const ComputeNodeView> nodes,
 
 }  // namespace
 
-void ComputeHistory::record_failover(const std::string& endpoint, Millis now, const Policy& policy) {
-  std::erase_if(last_failover_, [&](const auto& each) { return now - each.second >= policy.failover_window; });
-  std::erase_if(next_failover_, [&](const auto& each) { return each.second <= now; });
-  if (last_failover_.contains(endpoint)) next_failover_[endpoint] = now + policy.failover_window;
-  last_failover_[endpoint] = now;
-}
-
-bool ComputeHistory::may_fail_over(const std::string& endpoint, Millis now) const {
-  const auto found = next_failover_.find(endpoint);
-  return found == next_failover_.end() || found->second <= now;
-}
-
 bool is_compatible(const ComputeNodeView& node, const ComputeView& compute) {
   const auto platform = node.platforms.find(compute.pg_version);
   return node.has_compute_role && platform != node.platforms.end() &&
@@ -91,7 +79,7 @@ ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const Co
     const auto node = std::ranges::find(nodes, compute.node, &ComputeNodeView::id);
     const bool is_removed = node == nodes.end();
     if (is_removed || (node->health.is_down() && compute.is_active())) {
-      const bool may_leave = is_removed || (may_fail_over && history.may_fail_over(compute.name, now));
+      const bool may_leave = is_removed || (may_fail_over && history.is_due(compute.name, now));
       const bool needs_node = compute.is_active() && !compute.is_temporary;
       if (const uint64_t to = may_leave && needs_node ? choose_compute_node(nodes, compute, Urgency::kAcceptsAny) : 0)
         add(kFailOver, compute, to, urgent_max);
@@ -103,8 +91,7 @@ ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const Co
       // A clean stop would wait for the pageserver, so this is a failover.
       const auto to =
           std::ranges::find(nodes, choose_compute_node(nodes, compute, Urgency::kAcceptsAny), &ComputeNodeView::id);
-      if (may_fail_over && history.may_fail_over(compute.name, now) && to != nodes.end() &&
-          !has_broken_link(*to, compute))
+      if (may_fail_over && history.is_due(compute.name, now) && to != nodes.end() && !has_broken_link(*to, compute))
         add(kFailOver, compute, to->id, urgent_max);
       else
         plan.unavailable.push_back(compute.name);

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "control/placement/detector.h"
+#include "control/placement/move_history.h"
 
 namespace helium::placement {
 
@@ -71,15 +72,7 @@ struct ComputePlan {
 };
 
 // The recent failovers of endpoints. It is not stored, so a change of leader empties it.
-class ComputeHistory {
- public:
-  void record_failover(const std::string& endpoint, Millis now, const Policy& policy);
-  // Returns false for an endpoint that has failed over twice within the policy's window. It may be what crashes nodes.
-  bool may_fail_over(const std::string& endpoint, Millis now) const;
-
- private:
-  std::map<std::string, Millis> last_failover_, next_failover_;
-};
+using ComputeHistory = FailoverDelays<std::string>;
 
 // Returns true if the node has the role compute, and a PostgreSQL that can use the endpoint's indexes.
 bool is_compatible(const ComputeNodeView& node, const ComputeView& compute);

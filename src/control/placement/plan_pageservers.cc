@@ -111,7 +111,7 @@ class PageserverPlanner {
     if (policy_.is_paused) return;
     if (!is_removed && is_mass_failure_) {
       is_delayed_ = true;
-    } else if (!is_removed && !planning_.history.may_fail_over(tenant.id, planning_.now)) {
+    } else if (!is_removed && !planning_.history.failovers.is_due(tenant.id, planning_.now)) {
       report(Rule::kRepeatedFailover, tenant);
     } else if (Site* target = choose_target(tenant, from); target != nullptr && failovers_ < policy_.failovers_max) {
       begin(tenant, Kind::kFailOver, is_removed ? Reason::kRemoved : Reason::kDown, from, *target);
@@ -134,7 +134,7 @@ class PageserverPlanner {
 
   bool may_migrate(const TenantView& tenant) {
     return !tenant.is_busy && sites_.is_up(tenant.pageserver) &&
-           planning_.history.may_migrate(tenant.id, planning_.now);
+           planning_.history.migrations.is_due(tenant.id, planning_.now);
   }
 
   // Returns true if it begins a migration.

@@ -78,9 +78,6 @@ class SafekeeperPlanner {
     return found == current_.end() ? nullptr : *found;
   }
   bool is_surplus(const Site& site) const { return current_on(site.node) != &site; }
-  static bool has_member(const TimelineView& timeline, uint64_t id) {
-    return std::ranges::find(timeline.members, id, &MemberView::id) != timeline.members.end();
-  }
 
   // Returns true if all members other than `except` are up and have the timeline.
   bool are_present(const TimelineView& timeline, uint64_t except) {
@@ -231,11 +228,11 @@ class SafekeeperPlanner {
       if (reason == Reason::kBalance && (site->load + 2 > old->load || !site->takes_work())) continue;
       const bool is_same_node = old != nullptr && old->node == site->node;
       if (site->node->is_draining || (!is_same_node && shares_node(timeline, leaving, *site->node))) continue;
-      const bool is_member = has_member(timeline, site->id());
+      const bool is_member = timeline.has_member(site->id());
       if (is_member && !is_broken) continue;
       const bool needs_new_id = is_member || std::ranges::count(timeline.former_members, site->id()) > 0;
       if (needs_new_id &&
-          (reason == Reason::kBalance || !planning_.history.may_add_safekeeper(site->node->id, planning_.now)))
+          (reason == Reason::kBalance || !planning_.history.new_safekeepers.is_due(site->node->id, planning_.now)))
         continue;
       const Health& health = site == old ? site->node->health : site->health();
       if (health.is_down() || health.is_held_back || health.has_wrong_clock) continue;
@@ -273,7 +270,7 @@ class SafekeeperPlanner {
   void retire_one() {
     const auto is_used = [&](uint64_t id) {
       return std::ranges::any_of(planning_.cluster.timelines, [&](const TimelineView& timeline) {
-        return has_member(timeline, id) || (timeline.in_progress && timeline.in_progress->move.to == id) ||
+        return timeline.has_member(id) || (timeline.in_progress && timeline.in_progress->move.to == id) ||
                (sites_.is_up(id) && std::ranges::count(timeline.stale_copies, id) > 0);
       });
     };

@@ -29,7 +29,7 @@ struct Policy {
   Millis mass_failure_delay = std::chrono::minutes(1);
   // A tenant that has failed over twice within this time waits as long again.
   Millis failover_window = std::chrono::minutes(10);
-  Millis new_safekeeper_interval = std::chrono::minutes(10);  // For each node.
+  Millis new_safekeeper_interval = std::chrono::minutes(10);  // For each node, and for each replaced safekeeper.
   Millis migration_retry_delay = std::chrono::minutes(1);     // After a migration was called off.
 
   // The numbers of moves that run at the same time. Gradual moves are those that no failure or drain requires.
@@ -39,6 +39,9 @@ struct Policy {
 
   bool replaces_safekeepers = true;  // If false, a member that is down or has lost its copy is not replaced.
   bool is_paused = false;            // If true, no move begins. Moves in progress finish or are aborted.
+  // If true, the operator decides which storage daemons run, and what is on them. The only move is then the replacement
+  // of a safekeeper that has lost WAL.
+  bool is_manual = false;
   friend bool operator==(const Policy&, const Policy&) = default;
 };
 

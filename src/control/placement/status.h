@@ -54,7 +54,7 @@ struct ViolationStatus {
 HELIUM_FIELDS(ViolationStatus, rule, count, is_error, message, hint)
 
 struct PlacementStatus {
-  // The revision of the state that this status describes. It is 0 until the first plan, and on one machine.
+  // The revision of the state that this status describes. It is 0 until the first plan.
   int64_t revision = 0;
   bool is_settled = false;  // True if the health of everything is known, and no move is in progress or due.
   std::vector<NodePlacement> nodes{};

@@ -1,0 +1,73 @@
+// Goal: in a manual placement, a safekeeper is replaced only if it has lost data and all the others are healthy, and
+// nothing else moves.
+
+#include "control/placement/plan.h"
+
+#include <gtest/gtest.h>
+
+namespace helium::placement {
+namespace {
+
+class ManualPlacement : public testing::Test {
+ protected:
+  using enum MemberView::Copy;
+  static constexpr Health kHealthy{Health::State::kUp}, kStopped{Health::State::kDown, std::chrono::hours(1)};
+
+  std::vector<Move> moves(Millis now = {}) const { return plan(view_, history_, now, policy_).moves; }
+
+  // Returns 0 if no safekeeper is replaced.
+  uint64_t replaceable_in(const std::vector<std::vector<MemberView::Copy>>& branches) {
+    view_.timelines.clear();
+    for (const auto& copies : branches) {
+      TimelineView& timeline = view_.timelines.emplace_back();
+      for (size_t i = 0; i < copies.size(); ++i) timeline.members.push_back({i + 1, copies[i]});
+    }
+    return moves().empty() ? 0 : moves().front().from;
+  }
+
+  ClusterView view_{.nodes = {{.id = 1, .health = kHealthy}},
+                    .safekeepers = {{1, 1, kHealthy}, {2, 1, kHealthy}, {3, 1, kHealthy}},
+                    .next_safekeeper_id = 5};
+  MoveHistory history_;
+  Policy policy_{.is_manual = true};
+};
+
+TEST_F(ManualPlacement, OneLostCopyIsEnough) {
+  EXPECT_EQ(replaceable_in({{kPresent, kPresent, kPresent}, {kPresent, kLost, kPresent}}), 2u);
+  EXPECT_EQ(replaceable_in({{kPresent, kPresent, kLost}, {kNotCreated, kNotCreated, kPresent}}), 3u);
+  EXPECT_EQ(moves().at(0).to, 5u);
+  view_.safekeepers.push_back({.id = 4, .node = 1, .is_spare = true});
+  EXPECT_EQ(moves().at(0).to, 4u);
+  policy_.replaces_safekeepers = false;
+  EXPECT_TRUE(moves().empty());
+}
+
+TEST_F(ManualPlacement, StoppedDaemonsKeepTheirWork) {
+  view_.safekeepers[0].health = kStopped;
+  view_.pageservers = {{1, 1, kStopped}, {2, 1, kHealthy}};
+  view_.tenants = {{.pageserver = 1}};
+  EXPECT_FALSE(replaceable_in({{kUnknown, kPresent, kPresent}}));
+  EXPECT_TRUE(moves().empty());
+  policy_.is_manual = false;
+  EXPECT_FALSE(moves().empty());
+}
+
+TEST_F(ManualPlacement, ASecondFaultOnAnyBranchIsLeftToTheOperator) {
+  EXPECT_FALSE(replaceable_in({{kLost, kLost, kPresent}}));
+  EXPECT_FALSE(replaceable_in({{kLost, kUnknown, kPresent}}));
+  EXPECT_FALSE(replaceable_in({{kLost, kPresent, kPresent}, {kPresent, kLost, kPresent}}));
+  EXPECT_FALSE(replaceable_in({{kLost}}));
+}
+
+TEST_F(ManualPlacement, AReplacementDoesNotBeginTwice) {
+  ASSERT_TRUE(replaceable_in({{kLost, kPresent, kPresent}}));
+  const Move first = moves().front();
+  history_.record(first, {}, policy_);
+  EXPECT_TRUE(moves(policy_.new_safekeeper_interval / 2).empty());
+  EXPECT_FALSE(moves(policy_.new_safekeeper_interval).empty());
+  view_.replacement = MoveInProgress{first};
+  EXPECT_TRUE(moves(policy_.new_safekeeper_interval).empty());
+}
+
+}  // namespace
+}  // namespace helium::placement
