@@ -52,12 +52,6 @@ std::string describe_compute_move(const state::ClusterConfig& config, const Comp
   return "";
 }
 
-// Adds endpoints to the entry of a rule, which describe_placement() may have created for storage.
-void add_compute_violations(placement::PlacementStatus& status, placement::Violation::Rule rule,
-                            const std::vector<std::string>& endpoints) {
-  for (const std::string& name : endpoints) add_violation(status, rule, fmt::format("endpoint '{}'", name));
-}
-
 }  // namespace
 
 // Clients cannot reach the endpoints of an excluded node, even if most control nodes get its reports.
@@ -180,8 +174,10 @@ Status ComputeController::plan_and_act(state::Cluster& cluster, const placement:
                             .message = describe_compute_move(cluster.config, attempts.move),
                             .error = attempts.error});
   }
-  add_compute_violations(status, placement::Violation::Rule::kEndpointUnavailable, plan.unavailable);
-  add_compute_violations(status, placement::Violation::Rule::kDrainBlocked, plan.drain_blocked);
+  for (const std::string& name : plan.unavailable)
+    add_violation(status, placement::Violation::Rule::kEndpointUnavailable, fmt::format("endpoint '{}'", name));
+  for (const std::string& name : plan.drain_blocked)
+    add_violation(status, placement::Violation::Rule::kDrainBlocked, fmt::format("endpoint '{}'", name));
   return {};
 }
 

@@ -1,24 +1,20 @@
 #include "control/controller/control_peers.h"
 
-#include <prometheus/gauge.h>
-
 #include <algorithm>
 #include <chrono>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "common/base/text/fields.h"
-#include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "control/clients/placement/choice.h"
 #include "control/controller/observation.h"
-#include "control/nodes/control_health.h"
 #include "control/store/documents.h"
 #include "control/election/election.h"
 #include "control/election/leadership.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::controller {
 
@@ -38,15 +34,6 @@ constexpr Timeout kOpinionsTimeout{1000};
 
 Result<std::set<state::NodeId>> load_stored_voters(const state::Cluster& cluster) {
   return control::load_document<std::set<state::NodeId>>(cluster, clients::kPlacementKind, kVotersId);
-}
-
-bool request_opinions(state::NodeId node, const HostPort& address, const ControlPeers::OnOpinions& on_opinions) {
-  const placement::Millis requested_at = monotonic_now();
-  const Result<std::string> body = http::expect_ok(http::request(address, "GET", kOpinionsPath, "", kOpinionsTimeout));
-  Result<std::vector<placement::Opinion>> opinions = decode_opinions(body.value_or(""));
-  if (!opinions || opinions->empty()) return false;
-  on_opinions(node, requested_at, std::move(*opinions));
-  return true;
 }
 
 }  // namespace
@@ -80,47 +67,27 @@ Result<std::vector<state::NodeId>> ControlPeers::load_voters(const state::Cluste
 
 Status ControlPeers::poll(const state::Cluster& cluster, const OnOpinions& on_opinions) {
   if (!election::has_won_election()) return {};
-  std::set<state::NodeId> responded;
-  for (auto each = requests_.begin(); each != requests_.end();) {
-    const bool has_ended = each->second.wait_for(Timeout(0)) == std::future_status::ready;
-    if (has_ended && each->second.get()) responded.insert({each->first, cluster.config.own_node});
-    each = has_ended ? requests_.erase(each) : std::next(each);
-  }
+  const state::NodeId own = cluster.config.own_node;
   for (const state::NodeConfig& each : cluster.config.nodes) {
-    if (!each.has_role(state::NodeRole::kControl) || each.id == cluster.config.own_node || requests_.contains(each.id))
-      continue;
-    const auto outcome = std::make_shared<std::promise<bool>>();
-    std::future<bool> future = outcome->get_future();
+    if (!each.has_role(state::NodeRole::kControl) || each.id == own) continue;
     const HostPort address{each.host, cluster.config.control.listen.http_port};
-    HELIUM_ASSIGN(std::thread thread, start_thread([outcome, id = each.id, address, on_opinions] {
-                    outcome->set_value(request_opinions(id, address, on_opinions));
-                  }));
-    thread.detach();
-    requests_[each.id] = std::move(future);
+    queue_.submit_if_idle({"opinion polls"}, std::to_string(each.id), [=, this, id = each.id] {
+      const placement::Millis requested_at = monotonic_now();
+      const auto body = http::expect_ok(http::request(address, "GET", kOpinionsPath, "", kOpinionsTimeout));
+      Result<std::vector<placement::Opinion>> opinions = decode_opinions(body.value_or(""));
+      if (!opinions || opinions->empty()) return;
+      on_opinions(id, requested_at, std::move(*opinions));
+      const MutexLock lock(mutex_);
+      responded_.insert({id, own});
+    });
   }
+  MutexLock lock(mutex_);
+  std::set<state::NodeId> responded = std::exchange(responded_, {});
+  lock.unlock();
   HELIUM_ASSIGN(std::set<state::NodeId> voters, load_stored_voters(cluster));
   if (std::ranges::includes(voters, responded)) return {};
   voters.merge(responded);
   return cluster.state().put({{clients::kPlacementKind, kVotersId, "", json_text(voters)}});
-}
-
-void ControlPeers::publish_metrics(const state::ClusterConfig& config, const nodes::NodeReports& reports) {
-  nodes::RecentReports recent;
-  for (const auto& [id, each] : reports.latest()) {
-    if (std::chrono::steady_clock::now() - each.received_at < std::chrono::seconds(5)) recent[id] = each.report;
-  }
-  const nodes::ControlHealth health = nodes::check_control_nodes(config, recent);
-  const auto set = [&](const std::string& name, const char* help, size_t value) {
-    auto& family = prometheus::BuildGauge().Name("helium_control_" + name).Help(help).Register(registry_);
-    family.Add({}).Set(static_cast<double>(value));
-  };
-  set("is_leader", "1 if this control node is the leader", election::is_leader());
-  set("has_leader", "1 if this control node knows of a leader",
-      election::is_leader() || (!election::has_lost_majority() && election::known_leader()));
-  set("control_nodes", "Number of control nodes", health.count);
-  set("control_nodes_up", "Number of control nodes that work", health.working());
-  set("majority_at_risk", "1 if a control node has failed, and another failure would stop the control plane",
-      health.is_majority_at_risk());
 }
 
 }  // namespace helium::controller

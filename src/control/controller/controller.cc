@@ -52,17 +52,15 @@ void log_health_changes(const placement::PlacementStatus& before, const placemen
 
 }  // namespace
 
-void Controller::repeat(const char* name, placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
-  engine_.add_reconciler(name, interval, std::bind_front(task, this));
+void Controller::start_detection() {
+  engine_.add_reconciler("failure detection", 200ms, std::bind_front(&Controller::detect, this));
 }
 
-void Controller::start_detection() { repeat("failure detection", 200ms, &Controller::detect); }
-
 void Controller::start() {
-  repeat("placement", 500ms, &Controller::plan_and_act);
-  repeat("endpoints", 500ms, &Controller::watch_computes);
-  repeat("safekeeper survey", 2s, &Controller::survey);
-  repeat("storage cleanup", 2s, &Controller::maintain);
+  engine_.add_reconciler("placement", 500ms, std::bind_front(&Controller::plan_and_act, this));
+  engine_.add_reconciler("endpoints", 500ms, std::bind_front(&ComputeController::watch_nodes, &computes_));
+  engine_.add_reconciler("safekeeper survey", 2s, std::bind_front(&Controller::survey, this));
+  engine_.add_reconciler("storage cleanup", 2s, std::bind_front(&Controller::maintain, this));
 }
 
 placement::PlacementStatus Controller::status() const {
@@ -97,7 +95,7 @@ Status Controller::detect(state::Cluster& cluster) {
     detector_.set_peers(voters);
     update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
   }
-  peers_.publish_metrics(cluster.config, reports_);
+  metrics_.publish_control_nodes(nodes::check_control_nodes(cluster.config, reports_.recent()));
   std::set<state::NodeId> candidates;
   for (const state::NodeId voter : voters) {
     if (!election::should_avoid_leading(cluster, voter)) candidates.insert(voter);
@@ -135,7 +133,7 @@ Status Controller::maintain(state::Cluster& cluster) {
   const placement::Detector health = detector();
   const std::set<uint64_t> down = clients::load_avoided_daemons(cluster).down_safekeepers;
   HELIUM_TRY(clients::resume_missed_deletions(cluster, [&](uint64_t id) {
-    return !down.contains(id) && agreed_health(health, {placement::Subject::Kind::kSafekeeper, id}).is_up();
+    return !down.contains(id) && health.agreed({placement::Subject::Kind::kSafekeeper, id}).is_up();
   }));
   StateReader& stored = maintenance_state_;
   HELIUM_TRY(stored.read(cluster));

@@ -32,7 +32,7 @@ class Controller {
         reports_(reports),
         metrics_(registry),
         computes_(engine, reports, metrics_),
-        peers_(registry) {}
+        peers_(engine.queue()) {}
 
   // Starts to judge the nodes' reports. A follower calls it too, so that it knows their health when it becomes the
   // leader.
@@ -75,13 +75,11 @@ class Controller {
     std::shared_ptr<const Survey> survey;
   };
 
-  void repeat(const char* name, placement::Millis interval, Status (Controller::*task)(state::Cluster&));
   // The reconcilers. They are separate, so that a slow daemon delays neither detection nor planning.
   Status detect(state::Cluster& cluster);
   Status survey(state::Cluster& cluster);
   Status maintain(state::Cluster& cluster);
   Status plan_and_act(state::Cluster& cluster);
-  Status watch_computes(state::Cluster& cluster) { return computes_.watch_nodes(cluster); }
 
   placement::Detector detector() const;
   // Plans for all tenants and timelines, begins the moves, and sets view_, storage_status_ and settled_.

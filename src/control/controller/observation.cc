@@ -13,10 +13,6 @@ using placement::Millis;
 using placement::Subject;
 using Copy = placement::MemberView::Copy;
 
-bool has_confirmed_creation(const state::TimelineConfig& timeline, uint64_t member) {
-  return std::ranges::count(timeline.confirmed_by, member) > 0;
-}
-
 std::optional<placement::MoveInProgress> move_in_progress(const Records& records, const TenantTimelineId& key) {
   const auto found = records.moves.find(key);
   return found == records.moves.end() ? std::nullopt : std::optional(placement::MoveInProgress{found->second});
@@ -34,7 +30,7 @@ placement::TimelineView view_timeline(const TenantTimelineId& id, const state::T
                                .in_progress = move_in_progress(records, id)};
   for (const uint64_t member : timeline.members) {
     const Copy copy = found.copies.contains(member) ? found.copies.at(member) : Copy::kUnknown;
-    view.members.push_back({member, has_confirmed_creation(timeline, member) ? copy : Copy::kNotCreated,
+    view.members.push_back({member, std::ranges::count(timeline.confirmed_by, member) > 0 ? copy : Copy::kNotCreated,
                             found.members_behind.contains(member)});
   }
   if (const auto former = records.former_members.find(id); former != records.former_members.end())
@@ -91,14 +87,10 @@ void update_detector(placement::Detector& detector, const state::ClusterConfig& 
   detector.update(now, watched, reports, policy);
 }
 
-placement::Health agreed_health(const placement::Detector& detector, Subject subject) {
-  return detector.agreed(subject);
-}
-
 std::set<uint64_t> daemons_up(const placement::Detector& detector, Subject::Kind kind) {
   std::set<uint64_t> ids;
   for (const placement::Opinion& each : detector.opinions()) {
-    if (each.subject.kind == kind && agreed_health(detector, each.subject).is_up()) ids.insert(each.subject.id);
+    if (each.subject.kind == kind && detector.agreed(each.subject).is_up()) ids.insert(each.subject.id);
   }
   return ids;
 }
@@ -109,19 +101,19 @@ placement::ClusterView view_daemons(const state::ClusterConfig& config, const Re
   std::map<std::string, uint32_t> zones;
   for (const state::NodeConfig& node : config.nodes) {
     const uint32_t zone = zones.emplace(node.zone, static_cast<uint32_t>(zones.size())).first->second;
-    view.nodes.push_back({node.id, zone, node.status == state::NodeStatus::kDraining,
-                          agreed_health(detector, {Subject::Kind::kNode, node.id})});
+    view.nodes.push_back(
+        {node.id, zone, node.status == state::NodeStatus::kDraining, detector.agreed({Subject::Kind::kNode, node.id})});
   }
   for (const state::SafekeeperConfig& each : config.safekeepers) {
     view.next_safekeeper_id = std::max(view.next_safekeeper_id, each.id + 1);
     if (each.role == state::SafekeeperRole::kRetired) continue;
-    view.safekeepers.push_back({each.id, each.node, agreed_health(detector, {Subject::Kind::kSafekeeper, each.id}),
+    view.safekeepers.push_back({each.id, each.node, detector.agreed({Subject::Kind::kSafekeeper, each.id}),
                                 each.role == state::SafekeeperRole::kSpare});
   }
   for (const state::PageserverConfig& each : config.pageservers) {
     view.pageservers.push_back({.id = each.id,
                                 .node = each.node,
-                                .health = agreed_health(detector, {Subject::Kind::kPageserver, each.id}),
+                                .health = detector.agreed({Subject::Kind::kPageserver, each.id}),
                                 .is_filling = !records.filled_pageservers.contains(each.id)});
   }
   std::ranges::sort(view.safekeepers, {}, &placement::DaemonView::id);

@@ -19,8 +19,6 @@ placement::Policy policy_of(const state::ClusterConfig& config, const Settings& 
 // Passes the latest reports to the detector. Does no I/O.
 void update_detector(placement::Detector& detector, const state::ClusterConfig& config,
                      const std::map<state::NodeId, nodes::ReceivedReport>& received, const placement::Policy& policy);
-// Returns what most control nodes think of a node or daemon.
-placement::Health agreed_health(const placement::Detector& detector, placement::Subject subject);
 
 // Returns the ids of the daemons of a kind that most control nodes consider up.
 std::set<uint64_t> daemons_up(const placement::Detector& detector, placement::Subject::Kind kind);

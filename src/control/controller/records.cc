@@ -14,7 +14,9 @@ HELIUM_FIELDS(Settings, replace_after_seconds, return_delay_seconds, failover_wi
 namespace {
 
 using clients::kPlacementKind;
+using control::load_document;
 using placement::Move;
+using IdSet = std::set<uint64_t>;
 
 // A tenant owns the documents of these kinds. Their id is that of the timeline, or else that of the tenant.
 constexpr const char* kMoveKind = clients::kPlacementMoveKind;
@@ -74,10 +76,6 @@ Result<Move> decode_move(const TenantTimelineId& key, const StoredMove& stored) 
               stored.is_abort};
 }
 
-Result<std::set<uint64_t>> load_id_set(const state::Cluster& cluster, const char* kind, const std::string& id) {
-  return control::load_document<std::set<uint64_t>>(cluster, kind, id);
-}
-
 }  // namespace
 
 const char* kind_name(Move::Kind kind) { return kKindNames[static_cast<size_t>(kind)]; }
@@ -95,7 +93,7 @@ state::Document settings_document(const Settings& settings) {
 Result<Records> load_records(const state::Cluster& cluster) {
   Records records;
   HELIUM_ASSIGN(records.settings, load_settings(cluster));
-  HELIUM_ASSIGN(records.filled_pageservers, load_id_set(cluster, kPlacementKind, kFilledId));
+  HELIUM_ASSIGN(records.filled_pageservers, load_document<IdSet>(cluster, kPlacementKind, kFilledId));
   HELIUM_ASSIGN(records.former_members, load_owned<std::vector<uint64_t>>(cluster, kFormerMembersKind));
   HELIUM_ASSIGN(const auto secondaries, load_owned<uint64_t>(cluster, kSecondaryKind));
   for (const auto& [key, pageserver] : secondaries) records.secondaries[key.tenant] = pageserver;
@@ -132,13 +130,13 @@ void stage_secondary(state::Cluster& cluster, const TenantId& tenant, uint64_t p
 }
 
 Status stage_filled_pageserver(state::Cluster& cluster, uint64_t pageserver) {
-  HELIUM_ASSIGN(std::set<uint64_t> filled, load_id_set(cluster, kPlacementKind, kFilledId));
+  HELIUM_ASSIGN(IdSet filled, load_document<IdSet>(cluster, kPlacementKind, kFilledId));
   if (filled.insert(pageserver).second) cluster.stage({kPlacementKind, kFilledId, "", json_text(filled)});
   return {};
 }
 
 Status stage_former_members(state::Cluster& cluster, const TenantTimelineId& id, const std::set<uint64_t>& added) {
-  HELIUM_ASSIGN(std::set<uint64_t> former, load_id_set(cluster, kFormerMembersKind, to_string(id.timeline)));
+  HELIUM_ASSIGN(IdSet former, load_document<IdSet>(cluster, kFormerMembersKind, to_string(id.timeline)));
   former.insert(added.begin(), added.end());
   if (!added.empty()) cluster.stage(owned_document(kFormerMembersKind, id, json_text(former)));
   return {};

@@ -6,6 +6,8 @@
 #include <utility>
 
 #include "control/clients/timelines.h"
+#include "control/election/election.h"
+#include "control/election/leadership.h"
 
 namespace helium::controller {
 namespace {
@@ -256,6 +258,20 @@ void PlacementMetrics::count_plan() {
       .Register(registry_)
       .Add({})
       .Increment();
+}
+
+void PlacementMetrics::publish_control_nodes(const nodes::ControlHealth& health) {
+  const auto set = [&](const std::string& name, const char* help, size_t value) {
+    auto& family = prometheus::BuildGauge().Name("helium_control_" + name).Help(help).Register(registry_);
+    family.Add({}).Set(static_cast<double>(value));
+  };
+  set("is_leader", "1 if this control node is the leader", election::is_leader());
+  set("has_leader", "1 if this control node knows of a leader",
+      election::is_leader() || (!election::has_lost_majority() && election::known_leader()));
+  set("control_nodes", "Number of control nodes", health.count);
+  set("control_nodes_up", "Number of control nodes that work", health.working());
+  set("majority_at_risk", "1 if a control node has failed, and another failure would stop the control plane",
+      health.is_majority_at_risk());
 }
 
 void PlacementMetrics::publish(const placement::PlacementStatus& status) {

@@ -10,6 +10,7 @@
 #include "control/placement/move_history.h"
 #include "control/placement/plan.h"
 #include "control/placement/status.h"
+#include "control/nodes/control_health.h"
 
 namespace helium::controller {
 
@@ -26,7 +27,7 @@ placement::PlacementStatus describe_placement(const state::ClusterConfig& config
                                               const placement::Plan& plan,
                                               const std::map<TenantTimelineId, std::string>& errors);
 
-// The metrics of docs/reference/metrics.md. count_move() is thread safe, and only one thread may call publish().
+// The metrics of docs/reference/metrics.md. The class is thread safe, but only one thread may call publish().
 class PlacementMetrics {
  public:
   explicit PlacementMetrics(prometheus::Registry& registry) : registry_(registry) {}
@@ -34,6 +35,7 @@ class PlacementMetrics {
   void count_move(const char* kind, const char* outcome);
   void count_move(placement::Move::Kind kind, const char* outcome) { count_move(kind_name(kind), outcome); }
   void count_plan();
+  void publish_control_nodes(const nodes::ControlHealth& health);
   void publish(const placement::PlacementStatus& status);
 
  private:

@@ -12,6 +12,7 @@
 #include "control/controller/restart_rules.h"
 #include "control/election/leadership.h"
 #include "control/election/stopping_nodes.h"
+#include "control/nodes/node_api.h"
 
 namespace helium::controller {
 namespace {
@@ -20,22 +21,12 @@ namespace {
 constexpr state::UnixMillis kPreparationLifetimeMs = 10 * 60'000, kPreparationRenewalMs = 60'000;
 constexpr auto kRecentReportAge = std::chrono::seconds(3);
 
-std::map<state::NodeId, node::NodeReport> recent_reports_of(const nodes::NodeReports& reports) {
-  std::map<state::NodeId, node::NodeReport> recent;
-  for (const auto& [id, each] : reports.latest()) {
-    if (std::chrono::steady_clock::now() - each.received_at < kRecentReportAge) recent[id] = each.report;
-  }
-  return recent;
-}
-
 }  // namespace
 
 void Restarts::add_routes(http::Server& server) {
   for (const char* path : {node::kPrepareStopPath, node::kCancelStopPath, node::kReadyPath}) {
-    const http::Server::Handler on_leader = election::on_leader(path, [this, path](const http::Request& request) {
-      const Result<node::RestartResponse> response = serve(path, request);
-      return response ? http::Response{200, node::encode_message(*response)} : http::error_response(response.error());
-    });
+    const http::Server::Handler on_leader = election::on_leader(
+        path, [this, path](const http::Request& request) { return nodes::message_response(serve(path, request)); });
     // A control node sends the request to itself first. It is not ready before its replica has caught up.
     const auto handler = [on_leader,
                           is_probe = std::string_view(path) == node::kReadyPath](const http::Request& request) {
@@ -52,7 +43,7 @@ Status Restarts::mark_stopping_nodes(const state::Cluster& cluster, placement::C
   const MutexLock lock(list_mutex_);
   std::vector<election::StoppingNode> stopping = election::load_stopping_nodes(cluster);
   if (stopping.empty()) return {};
-  const std::map<state::NodeId, node::NodeReport> reports = recent_reports_of(reports_);
+  const std::map<state::NodeId, node::NodeReport> reports = reports_.recent(kRecentReportAge);
   const size_t ended = std::erase_if(stopping, [&](const election::StoppingNode& each) {
     const auto viewed = std::ranges::find(view.nodes, each.node, &placement::NodeView::id);
     const bool has_restarted = reports.contains(each.node) && reports.at(each.node).started_at_ms != each.started_at_ms;
@@ -65,13 +56,12 @@ Status Restarts::mark_stopping_nodes(const state::Cluster& cluster, placement::C
 }
 
 void Restarts::publish(std::shared_ptr<const placement::ClusterView> view, const placement::PlacementStatus& status) {
-  std::map<state::NodeId, size_t> running_endpoints;
-  for (const placement::NodePlacement& each : status.nodes) {
-    if (each.endpoints > 0) running_endpoints[each.id] = each.endpoints;
-  }
-  auto observed = std::make_shared<const Observed>(Observed{std::move(view), std::move(running_endpoints)});
   const MutexLock lock(mutex_);
-  observed_ = std::move(observed);
+  view_ = std::move(view);
+  running_endpoints_.clear();
+  for (const placement::NodePlacement& each : status.nodes) {
+    if (each.endpoints > 0) running_endpoints_[each.id] = each.endpoints;
+  }
 }
 
 Result<node::RestartResponse> Restarts::serve(std::string_view path, const http::Request& request) {
@@ -84,12 +74,11 @@ Result<node::RestartResponse> Restarts::serve(std::string_view path, const http:
     HELIUM_TRY(cancel_stop(*cluster, node.id));
     return node::RestartResponse();
   }
-  const std::shared_ptr<const Observed> observed = [&] {
-    const MutexLock lock(mutex_);
-    return observed_;
-  }();
-  const RestartFacts facts{cluster->config, *observed->view, recent_reports_of(reports_), observed->running_endpoints,
+  MutexLock lock(mutex_);
+  const std::shared_ptr<const placement::ClusterView> view = view_;
+  const RestartFacts facts{cluster->config, *view, reports_.recent(kRecentReportAge), running_endpoints_,
                            cluster->config.own_node};
+  lock.unlock();
   if (path == node::kReadyPath) return check_is_ready(facts, node);
   if (!facts.reports.contains(node.id))
     return node::RestartResponse{.blockers = {"the control plane has no recent report of the node"}};

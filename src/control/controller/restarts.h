@@ -31,10 +31,6 @@ class Restarts {
   void publish(std::shared_ptr<const placement::ClusterView> view, const placement::PlacementStatus& status);
 
  private:
-  struct Observed {
-    std::shared_ptr<const placement::ClusterView> view;
-    std::map<state::NodeId, size_t> running_endpoints;
-  };
   Result<node::RestartResponse> serve(std::string_view path, const http::Request& request);
   // Returns why the node must wait for its turn, or an empty text if it is now stored as stopping.
   Result<std::string> begin_stop(const state::Cluster& cluster, const state::NodeConfig& node, int64_t started_at_ms);
@@ -44,8 +40,8 @@ class Restarts {
   const nodes::NodeReports& reports_;
   Mutex list_mutex_;  // Serializes the changes of the stored list.
   Mutex mutex_;
-  std::shared_ptr<const Observed> observed_ GUARDED_BY(mutex_) =
-      std::make_shared<Observed>(Observed{std::make_shared<placement::ClusterView>(), {}});
+  std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(mutex_) = std::make_shared<placement::ClusterView>();
+  std::map<state::NodeId, size_t> running_endpoints_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::controller

@@ -30,20 +30,16 @@ using nlohmann::json;
 
 // Limits the requests without a valid token that are served at the same time, because each needs a loaded copy of the
 // state. A request over the limit fails at once, so that it takes no thread away from the reports of the nodes.
-class UnauthenticatedLimit {
- public:
-  Result<std::string> run(const std::function<Result<std::string>()>& serve) {
-    const auto leave = [](std::atomic<int>* count) { --*count; };
-    const std::unique_ptr<std::atomic<int>, decltype(leave)> entered(&active_, leave);
-    if (++active_ > kActiveMax)
-      return fail(ErrorCode::kUnavailable, "the control plane is busy with other nodes", "Try again.");
-    return serve();
-  }
-
- private:
-  static constexpr int kActiveMax = 8;
-  std::atomic<int> active_ = 0;
-};
+http::Response serve_unauthenticated(const std::function<http::Response()>& serve) {
+  constexpr int kActiveMax = 8;
+  static std::atomic<int> active = 0;
+  const std::shared_ptr<void> leave(nullptr, [](void*) { --active; });
+  if (++active > kActiveMax)
+    return http::error_response({.code = ErrorCode::kUnavailable,
+                                 .message = "the control plane is busy with other nodes",
+                                 .hint = "Try again."});
+  return serve();
+}
 
 // Checks that the machine with this key responds on each port that the node will use.
 Status connect_back(const state::ClusterConfig& planned, const state::NodeConfig& node, const auth::PublicKey& key) {
@@ -137,7 +133,7 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   return response;
 }
 
-Result<std::string> serve_join(control::Engine& engine, const http::Request& request) {
+Result<node::ProvenMessage> serve_join(control::Engine& engine, const http::Request& request) {
   if (!request.peer_key) return fail(ErrorCode::kInvalid, "a node must join from another machine, with TLS");
   HELIUM_ASSIGN(const auto message, node::decode_message<node::ProvenMessage>(request.body));
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
@@ -150,8 +146,7 @@ Result<std::string> serve_join(control::Engine& engine, const http::Request& req
   HELIUM_ASSIGN(const JoinToken token, find_join_token(*cluster, message, keys));
   HELIUM_ASSIGN(const auto join, node::decode_message<node::JoinRequest>(message.body));
   HELIUM_ASSIGN(const node::JoinResponse response, admit_node(*cluster, token, join, keys.node));
-  return node::encode_message(
-      node::prove(token.secret, keys, node::JoinDirection::kResponse, node::encode_message(response)));
+  return node::prove(token.secret, keys, node::JoinDirection::kResponse, node::encode_message(response));
 }
 
 // Takes the next step of a node's key renewal. Returns true if the node may switch to its next key.
@@ -176,10 +171,7 @@ Result<bool> follow_key_renewal(state::Cluster& cluster, const node::NodeReport&
   }
   if (!next || node->keys.size() < 2 || node->keys.back() != *next) return false;
   if (!backup::upload_status(cluster).is_current) return false;  // A restore trusts only the uploaded keys.
-  std::map<state::NodeId, node::NodeReport> recent;
-  for (const auto& [id, each] : reports.latest()) {
-    if (std::chrono::steady_clock::now() - each.received_at < 5s) recent[id] = each.report;
-  }
+  const RecentReports recent = reports.recent();
   // While a node is down, do not build the orders of all nodes for each report.
   if (!std::ranges::all_of(cluster.config.nodes, [&](const auto& each) { return recent.contains(each.id); }))
     return false;
@@ -188,7 +180,8 @@ Result<bool> follow_key_renewal(state::Cluster& cluster, const node::NodeReport&
   return outdated.empty();
 }
 
-Result<std::string> accept_report(state::Cluster& cluster, const node::NodeReport& report, NodeReports& reports) {
+Result<node::ReportResponse> accept_report(state::Cluster& cluster, const node::NodeReport& report,
+                                           NodeReports& reports) {
   // A node whose release does not fit counts as down, so its work moves to other nodes.
   HELIUM_TRY(check_node_release(cluster.config, {report.version, report.cluster_version}));
   reports.add(report.node, report);
@@ -201,33 +194,31 @@ Result<std::string> accept_report(state::Cluster& cluster, const node::NodeRepor
     response.accepted_key = report.next_key;
   HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, report.node));
   if (orders.digest != report.orders_digest) response.orders = std::move(orders);
-  return node::encode_message(response);
+  return response;
 }
 
 // Serves a node without a valid token. It was down while the signing key was rotated, or it has been removed.
-Result<std::string> serve_report_by_key(control::Engine& engine, const http::Request& request, NodeReports& reports) {
+Result<node::ReportResponse> serve_report_by_key(control::Engine& engine, const http::Request& request,
+                                                 NodeReports& reports) {
   HELIUM_ASSIGN(const auto report, node::decode_message<node::NodeReport>(request.body));
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
   const state::NodeConfig* const node = cluster->config.find_node(report.node);
   if (node == nullptr && report.node != 0 && report.node <= cluster->config.last_node_id)
-    return node::encode_message(node::ReportResponse{.orders = {}, .is_removed = true});
+    return node::ReportResponse{.orders = {}, .is_removed = true};
   if (node == nullptr || !request.peer_key || std::ranges::count(node->keys, *request.peer_key) == 0)
     return fail(ErrorCode::kInvalid, "authentication failed: the sender is not a node of this cluster");
   return accept_report(*cluster, report, reports);
 }
 
-Result<std::string> serve_report(control::Engine& engine, const http::Request& request, NodeReports& reports,
-                                 UnauthenticatedLimit& limit) {
-  const Result<auth::Caller> caller = http::authenticate_request(request);
-  if (!caller || (caller->claims && caller->claims->role != auth::Role::kNode))
-    return limit.run([&] { return serve_report_by_key(engine, request, reports); });
+Result<node::ReportResponse> serve_report(control::Engine& engine, const http::Request& request, NodeReports& reports,
+                                          const auth::Caller& caller) {
   HELIUM_ASSIGN(auto report, node::decode_message<node::NodeReport>(request.body));
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
   if (!cluster->config.has_network()) {  // The node reads the state itself, so it needs no orders.
     reports.add(cluster->config.own_node, report);
-    return node::encode_message(node::ReportResponse());
+    return node::ReportResponse();
   }
-  report.node = caller->claims.value().node;
+  report.node = caller.claims.value().node;
   return accept_report(*cluster, report, reports);
 }
 
@@ -240,26 +231,19 @@ std::string list_reports(const NodeReports& reports) {
   return node::encode_message(list);
 }
 
-http::Response response_for(const Result<std::string>& body) {
-  return body ? http::Response{200, *body} : http::error_response(body.error());
-}
-
 }  // namespace
 
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports) {
-  const auto limit = std::make_shared<UnauthenticatedLimit>();
   const http::Server::Handler join = election::on_leader(
-      "join", [&engine](const http::Request& request) { return response_for(serve_join(engine, request)); });
-  server.route_without_token("POST", "/v1/node/join", [limit, join](const http::Request& request) {
-    http::Response response;
-    const Result<std::string> admitted = limit->run([&]() -> Result<std::string> {
-      response = join(request);
-      return "";
-    });
-    return admitted ? response : response_for(admitted);
+      "join", [&engine](const http::Request& request) { return message_response(serve_join(engine, request)); });
+  server.route_without_token("POST", "/v1/node/join", [join](const http::Request& request) {
+    return serve_unauthenticated([&] { return join(request); });
   });
-  server.route_without_token("POST", "/v1/node/report", [&engine, &reports, limit](const http::Request& request) {
-    return response_for(serve_report(engine, request, reports, *limit));
+  server.route_without_token("POST", "/v1/node/report", [&engine, &reports](const http::Request& request) {
+    const Result<auth::Caller> caller = http::authenticate_request(request);
+    if (!caller || (caller->claims && caller->claims->role != auth::Role::kNode))
+      return serve_unauthenticated([&] { return message_response(serve_report_by_key(engine, request, reports)); });
+    return message_response(serve_report(engine, request, reports, *caller));
   });
   server.route("GET", "/v1/node/reports",
                [&reports](const http::Request&) { return http::Response{200, list_reports(reports)}; });
@@ -271,14 +255,14 @@ bool should_hand_over_leadership(control::Engine& engine, const NodeReports& rep
   if (!cluster) return false;
   const state::ClusterConfig& config = (*cluster)->config;
   if (!election::should_avoid_leading(**cluster, config.own_node)) return false;
-  return std::ranges::any_of(reports.latest(), [&](const auto& each) {
+  return std::ranges::any_of(reports.recent(2s), [&](const auto& each) {
     const state::NodeConfig* const other = config.find_node(each.first);
     const auto is_healthy_control = [](const node::DaemonReport& daemon) {
       return daemon.name == "control" && daemon.is_healthy;
     };
     return other != nullptr && !election::should_avoid_leading(**cluster, other->id) &&
-           std::chrono::steady_clock::now() - each.second.received_at < 2s &&
-           std::ranges::any_of(each.second.report.daemons, is_healthy_control);
+
+           std::ranges::any_of(each.second.daemons, is_healthy_control);
   });
 }
 

@@ -8,6 +8,12 @@
 
 namespace helium::nodes {
 
+// Returns the response to a request of a node.
+template <typename Message>
+http::Response message_response(const Result<Message>& message) {
+  return message ? http::Response{200, node::encode_message(*message)} : http::error_response(message.error());
+}
+
 // `engine` and `reports` must outlive the server.
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports);
 

@@ -15,6 +15,10 @@ struct ReceivedReport {
   std::chrono::steady_clock::time_point received_at;
 };
 
+// The latest report of each node that has reported in the last few seconds.
+using RecentReports = std::map<state::NodeId, node::NodeReport>;
+inline constexpr std::chrono::milliseconds kRecentReportAge{5000};
+
 class NodeReports {
  public:
   void add(state::NodeId id, node::NodeReport report) {
@@ -24,6 +28,13 @@ class NodeReports {
   std::map<state::NodeId, ReceivedReport> latest() const {
     const MutexLock lock(mutex_);
     return latest_;
+  }
+  RecentReports recent(std::chrono::milliseconds age_max = kRecentReportAge) const {
+    RecentReports reports;
+    for (const auto& [id, each] : latest()) {
+      if (std::chrono::steady_clock::now() - each.received_at < age_max) reports[id] = each.report;
+    }
+    return reports;
   }
 
  private:

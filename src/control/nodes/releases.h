@@ -8,12 +8,9 @@
 
 #include "common/state/config.h"
 #include "common/state/release.h"
-#include "node/daemons/node_messages.h"
+#include "control/nodes/node_reports.h"
 
 namespace helium::nodes {
-
-// The latest report of each node that has reported in the last few seconds.
-using RecentReports = std::map<state::NodeId, node::NodeReport>;
 
 // Returns kInvalid if a node with this release must not join the cluster or stay in it.
 Status check_node_release(const state::ClusterConfig& config, const state::Release& release);

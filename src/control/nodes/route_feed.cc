@@ -16,6 +16,7 @@
 #include "common/wire/route.h"
 #include "control/election/leadership.h"
 #include "node/daemons/relay_client.h"
+#include "control/nodes/node_api.h"
 
 namespace helium::nodes {
 namespace {
@@ -30,11 +31,6 @@ constexpr node::LeaseTime kWaitForComputeNode{15'000}, kWaitForOtherNode{2000};
 
 node::LeaseTime feed_time() {
   return std::chrono::duration_cast<node::LeaseTime>(std::chrono::steady_clock::now().time_since_epoch());
-}
-
-template <typename Message>
-http::Response feed_response(const Result<Message>& message) {
-  return message ? http::Response{200, node::encode_message(*message)} : http::error_response(message.error());
 }
 
 Result<node::LeaseResponse> grant_lease(control::Engine& engine, const http::Request& request) {
@@ -84,11 +80,11 @@ void RouteFeed::add_routes(http::Server& server) {
     return response;
   };
   server.route(
-      "POST", node::kRoutesPath, [routes](const http::Request& request) { return feed_response(routes(request)); },
+      "POST", node::kRoutesPath, [routes](const http::Request& request) { return message_response(routes(request)); },
       auth::Action::kCallAsNode);
   server.route(
       "POST", node::kLeasePath,
-      [this](const http::Request& request) { return feed_response(grant_lease(engine_, request)); },
+      [this](const http::Request& request) { return message_response(grant_lease(engine_, request)); },
       auth::Action::kCallAsNode);
 }
 

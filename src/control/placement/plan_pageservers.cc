@@ -124,12 +124,7 @@ class PageserverPlanner {
     const auto rank = [&](const Site& site) {
       return std::tuple(!site.takes_work(), site.id() != tenant.secondary, site.load);
     };
-    Site* best = nullptr;
-    for (Site& site : sites_.all) {
-      if (site.id() == from || !site.health().is_up() || site.health().has_wrong_clock) continue;
-      if (best == nullptr || rank(site) < rank(*best)) best = &site;
-    }
-    return best;
+    return sites_.best([from](const Site& site) { return site.id() != from && site.can_serve(); }, rank);
   }
 
   bool may_migrate(const TenantView& tenant) {
@@ -156,11 +151,7 @@ class PageserverPlanner {
     const auto rank = [&](const Site& site) {
       return std::tuple(site.node->is_draining, site.id() != tenant.secondary, !site.takes_work(), site.load);
     };
-    Site* best = nullptr;
-    for (Site& site : sites_.all) {
-      if (site.node->is_stopping || !site.health().is_up() || site.health().has_wrong_clock) continue;
-      if (best == nullptr || rank(site) < rank(*best)) best = &site;
-    }
+    Site* best = sites_.best([](const Site& site) { return !site.node->is_stopping && site.can_serve(); }, rank);
     if (best == nullptr || drains_ >= policy_.repairs_max || !may_migrate(tenant)) return false;
     begin(tenant, Kind::kMigrate, Reason::kDraining, tenant.pageserver, *best);
     return true;
@@ -199,10 +190,7 @@ class PageserverPlanner {
     const bool has_failed = may_stay && old->health().is_down() && old->health().silence >= policy_.replace_after;
     if (may_stay && !has_failed && !shares_zone(*old)) return;
     const auto rank = [&](const Site& site) { return std::pair(shares_zone(site), site.load + site.secondaries); };
-    Site* best = nullptr;
-    for (Site& site : sites_.all) {
-      if (is_allowed(site) && site.takes_work() && (best == nullptr || rank(site) < rank(*best))) best = &site;
-    }
+    Site* best = sites_.best([&](const Site& site) { return is_allowed(site) && site.takes_work(); }, rank);
     if (may_stay && (best == nullptr || (!has_failed && shares_zone(*best)))) return;
     // A pageserver must give up its stale tenant before it can be the secondary.
     if (best != nullptr && std::ranges::count(tenant.left_at, best->id()) > 0) best = nullptr;

@@ -23,6 +23,7 @@ struct Site {
 
   uint64_t id() const { return daemon->id; }
   const Health& health() const { return daemon->health; }
+  bool can_serve() const { return health().is_up() && !health().has_wrong_clock; }
   bool takes_work() const { return health().takes_work() && !node->is_draining && !node->is_stopping; }
 };
 
@@ -33,6 +34,14 @@ class Sites {
 
   Site* find(uint64_t id);  // Returns null for a daemon that has been removed.
   bool is_up(uint64_t id);
+  // Returns the first of the allowed sites with the lowest rank, or null.
+  Site* best(const auto& is_allowed, const auto& rank) {
+    Site* found = nullptr;
+    for (Site& site : all) {
+      if (is_allowed(site) && (found == nullptr || rank(site) < rank(*found))) found = &site;
+    }
+    return found;
+  }
   // Returns true if more than half of the role's nodes look down, and have done so for less than the policy's delay.
   bool is_mass_failure(const Policy& policy) const;
 
