@@ -24,33 +24,41 @@ std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
   return std::nullopt;
 }
 
-struct TenantText {
+// What a tenant learns of an error.
+struct TenantError {
+  HttpStatus status;
   std::string_view message, hint;
 };
 
-TenantText tenant_text(const Error& error) {
+TenantError tenant_error(const Error& error) {
+  using enum HttpStatus;
   constexpr std::string_view kRetry = "Try again later.", kContact = "Contact the server's operator.";
-  if (is_public(error)) return {error.message, error.hint};
+  if (const std::optional<HttpStatus> status = status_of_public_code(error.code))
+    return {*status, error.message, error.hint};
   if (error.code == kHistoryConflict) {
-    return {"the branch is unavailable, because part of the server's state was restored from an older copy",
+    return {kConflict, "the branch is unavailable, because part of the server's state was restored from an older copy",
             "The server's operator must recover the branch."};
   }
   if (error.code == kBranchInUse)
-    return {"another read-write endpoint is running on this branch",
+    return {kConflict, "another read-write endpoint is running on this branch",
             "Suspend that endpoint, or connect to it instead."};
+  const HttpStatus failure = is_retryable(error) ? kServiceUnavailable : kInternalServerError;
   switch (error.code) {
-    case ErrorCode::kInvalid: return {"the server could not process this request", ""};
+    case ErrorCode::kInvalid: return {kBadRequest, "the server could not process this request", ""};
     case ErrorCode::kLsnTooOld:
-      return {"the LSN or time is older than the branch's retention period", "Choose a later LSN or time."};
+      return {kBadRequest, "the LSN or time is older than the branch's retention period",
+              "Choose a later LSN or time."};
     case ErrorCode::kLsnInFuture:
-      return {"the LSN or time is after the end of the branch's history", "Choose an earlier LSN or time."};
-    case ErrorCode::kNotFound: return {"a branch, endpoint or other object that the request needs was not found", ""};
-    case ErrorCode::kExists: return {"the request conflicts with the current state of the server", kContact};
-    case ErrorCode::kNoSpace: return {"the server's disk is full", kRetry};
-    case ErrorCode::kTimeout: return {"the request timed out inside the server", kRetry};
+      return {kBadRequest, "the LSN or time is after the end of the branch's history",
+              "Choose an earlier LSN or time."};
+    case ErrorCode::kNotFound:
+      return {kNotFound, "a branch, endpoint or other object that the request needs was not found", ""};
+    case ErrorCode::kExists: return {kConflict, "the request conflicts with the current state of the server", kContact};
+    case ErrorCode::kNoSpace: return {failure, "the server's disk is full", kRetry};
+    case ErrorCode::kTimeout: return {failure, "the request timed out inside the server", kRetry};
     case ErrorCode::kUnavailable:
-    case ErrorCode::kClosed: return {"a component of the server is not available", kRetry};
-    default: return {"internal server error", ""};
+    case ErrorCode::kClosed: return {failure, "a component of the server is not available", kRetry};
+    default: return {failure, "internal server error", ""};
   }
 }
 
@@ -71,26 +79,15 @@ bool has_internal_details(const std::string& text) {
 
 }  // namespace
 
-HttpStatus http_status(const Error& error) {
-  if (const std::optional<HttpStatus> status = status_of_public_code(error.code)) return *status;
-  if (error.code == kHistoryConflict || error.code == kBranchInUse) return HttpStatus::kConflict;
-  switch (error.code) {
-    case ErrorCode::kInvalid:
-    case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture: return HttpStatus::kBadRequest;
-    case ErrorCode::kNotFound: return HttpStatus::kNotFound;
-    case ErrorCode::kExists: return HttpStatus::kConflict;
-    default: return is_retryable(error) ? HttpStatus::kServiceUnavailable : HttpStatus::kInternalServerError;
-  }
-}
+HttpStatus http_status(const Error& error) { return tenant_error(error).status; }
 
 bool is_public(const Error& error) { return status_of_public_code(error.code).has_value(); }
 
-std::string public_message(const Error& error) { return std::string(tenant_text(error).message); }
+std::string public_message(const Error& error) { return std::string(tenant_error(error).message); }
 
 std::string public_text(const Error& error, std::string_view request_id) {
   std::string text = public_message(error);
-  append_sentence(text, tenant_text(error).hint);
+  append_sentence(text, tenant_error(error).hint);
   if (!is_public(error) && !request_id.empty())
     append_sentence(text, fmt::format("The server's log has the cause under request id {}.", request_id));
   return text;

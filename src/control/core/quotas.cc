@@ -64,31 +64,22 @@ ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& t
 }
 
 Status check_limits(const state::ControlConfig& limits, const ObjectCounts& before, const ObjectCounts& after) {
-  const auto exceeds = [&](size_t ObjectCounts::* count, size_t limit) {
-    return after.*count > limit && after.*count > before.*count;
+  const auto check = [&](size_t ObjectCounts::* count, size_t limit, const char* owner, const char* objects,
+                         const char* hint =
+                             "Delete one first, or ask the server's operator to raise the limit.") -> Status {
+    if (after.*count <= limit || after.*count <= before.*count) return {};
+    return fail(kNotAllowed, fmt::format("the {} has reached its limit of {} {}", owner, limit, objects), hint);
   };
-  std::string problem;
-  if (exceeds(&ObjectCounts::projects, limits.projects_max))
-    problem = fmt::format("the server has reached its limit of {} projects", limits.projects_max);
-  else if (exceeds(&ObjectCounts::branches, limits.branches_max))
-    problem = fmt::format("the project has reached its limit of {} branches and snapshots", limits.branches_max);
-  else if (exceeds(&ObjectCounts::endpoints, limits.endpoints_max))
-    problem = fmt::format("the project has reached its limit of {} endpoints", limits.endpoints_max);
-  if (!problem.empty())
-    return fail(kNotAllowed, std::move(problem), "Delete one first, or ask the server's operator to raise the limit.");
-  if (const size_t limit = kLimitFactorWithDeleted * limits.projects_max;
-      exceeds(&ObjectCounts::stored_projects, limit)) {
-    return fail(kNotAllowed,
-                fmt::format("the server has reached its limit of {} projects, including deleted ones", limit),
-                "Wait until the recovery period of one has ended, or ask the server's operator to raise the limit.");
-  }
-  if (const size_t limit = kLimitFactorWithDeleted * limits.branches_max;
-      exceeds(&ObjectCounts::stored_branches, limit)) {
-    return fail(kNotAllowed,
-                fmt::format("the project has reached its limit of {} branches, including deleted ones", limit),
-                "Delete one permanently with hard_delete=true, or wait until its recovery period has ended.");
-  }
-  return {};
+  HELIUM_TRY(check(&ObjectCounts::projects, limits.projects_max, "server", "projects"));
+  HELIUM_TRY(check(&ObjectCounts::branches, limits.branches_max, "project", "branches and snapshots"));
+  HELIUM_TRY(check(&ObjectCounts::endpoints, limits.endpoints_max, "project", "endpoints"));
+  HELIUM_TRY(
+      check(&ObjectCounts::stored_projects, kLimitFactorWithDeleted * limits.projects_max, "server",
+            "projects, including deleted ones",
+            "Wait until the recovery period of one has ended, or ask the server's operator to raise the limit."));
+  return check(&ObjectCounts::stored_branches, kLimitFactorWithDeleted * limits.branches_max, "project",
+               "branches, including deleted ones",
+               "Delete one permanently with hard_delete=true, or wait until its recovery period has ended.");
 }
 
 Status admit_operation(const state::Cluster& cluster, const Operation& operation, ObjectCounts before,
