@@ -46,6 +46,10 @@ std::string Relay::status() const {
       .dump();
 }
 
+bool Relay::respond(auth::Channel& client, const wire::RelayResponse& response) {
+  return client.send_all(as_bytes(wire::encode_relay_response(response))).has_value();
+}
+
 Result<Relay::StoredRoute> Relay::read_route(const std::string& id) const {
   HELIUM_ASSIGN(const std::string text, mirror_.read(id));
   HELIUM_ASSIGN(wire::Route route, wire::parse_route(text));
@@ -80,7 +84,7 @@ void Relay::serve_proxy(Fd socket) {
       serve_stream(client, *request, Origin::kOwnProxy);
     return;
   }
-  (void)client.send_all(as_bytes(wire::encode_relay_response(call_for_proxy(client.fd(), *request))));
+  respond(client, call_for_proxy(client.fd(), *request));
 }
 
 void Relay::serve_agent(Fd socket) {
@@ -95,14 +99,11 @@ void Relay::serve_peer(Fd socket) {
   if (++unauthenticated_ <= kUnauthenticatedMax && auth::accept_client(client, kFirstRequestTimeout))
     request = receive_request(client, kFirstRequestTimeout);
   --unauthenticated_;
-  const auto respond = [&client](const wire::RelayResponse& response) {
-    return client.send_all(as_bytes(wire::encode_relay_response(response))).has_value();
-  };
   for (; request; request = receive_request(client, kNextRequestTimeout)) {
     const Result<auth::Caller> caller = auth::authenticate(request->token, client.peer());
     if (!caller || !caller->claims || !is_permitted(*caller->claims, nodes_.find(caller->claims->node), *request)) {
-      respond(
-          {wire::RelayStatus::kRefused, caller ? "the token does not permit this request" : caller.error().message});
+      respond(client, {wire::RelayStatus::kRefused,
+                       caller ? "the token does not permit this request" : caller.error().message});
       return;
     }
     if (wire::is_stream(request->kind) || wire::is_between_agents(request->kind)) {
@@ -111,7 +112,7 @@ void Relay::serve_peer(Fd socket) {
       if (wire::is_between_agents(request->kind)) return serve_between_agents(client, *request, caller->claims->node);
       return serve_stream(client, *request, Origin::kPeer);
     }
-    if (!respond(call_locally(*request))) return;
+    if (!respond(client, call_locally(*request))) return;
   }
 }
 

@@ -31,12 +31,15 @@ class Relay {
   std::string status() const;
 
  private:
+  // A peer or an agent is told whether its stream has been opened. The node's own proxy only sees the connection close.
   enum class Origin { kOwnProxy, kPeer };
   struct StoredRoute {
     wire::Route route;
     std::string digest;
   };
 
+  // Returns false if the client has gone.
+  static bool respond(auth::Channel& client, const wire::RelayResponse& response);
   Result<StoredRoute> read_route(const std::string& id) const;
   // Waits briefly for a lease.
   Status check_lease() const;
@@ -44,6 +47,9 @@ class Relay {
 
   // These functions are in relay_streams.cc.
   void serve_stream(auth::Channel& client, const wire::RelayRequest& request, Origin origin);
+  // Forwards a stream that belongs to no link, and needs no lease.
+  void forward_stream(auth::Channel& client, const wire::RelayRequest& request, const OpenStreams::Target& target,
+                      Origin origin);
   void serve_link_or_session(auth::Channel& client, const wire::RelayRequest& request, Origin origin);
   Result<auth::Channel> connect_to(state::NodeId node, const wire::RelayRequest& request);
   Result<Fd> connect_locally(const wire::RelayRequest& request) const;

@@ -55,30 +55,18 @@ Result<wire::Route> Relay::route_for_agent(const wire::RelayRequest& request, st
 }
 
 void Relay::serve_between_agents(auth::Channel& client, wire::RelayRequest request, state::NodeId sender) {
-  const auto respond = [&client](const wire::RelayResponse& response) {
-    return client.send_all(as_bytes(wire::encode_relay_response(response))).has_value();
-  };
   Result<wire::Route> route = route_for_agent(request, sender);
   if (!route) {  // One of the two endpoints may just have moved.
     mirror_.catch_up();
     route = route_for_agent(request, sender);
   }
-  if (!route) return (void)respond({wire::RelayStatus::kNotFound, route.error().message});
+  if (!route) return (void)respond(client, {wire::RelayStatus::kNotFound, route.error().message});
   request.dir = route->dir;
   if (request.kind == wire::RelayKind::kPeerStatus) {
-    return (void)respond(route->node == nodes_.own() ? read_agent_status(connect_to(route->node, request))
-                                                     : request_agent_status(nodes_.find(route->node), request));
+    return (void)respond(client, route->node == nodes_.own() ? read_agent_status(connect_to(route->node, request))
+                                                             : request_agent_status(nodes_.find(route->node), request));
   }
-  Result<auth::Channel> server = fail(ErrorCode::kUnavailable, "");
-  const std::unique_ptr<OpenStreams::Stream> stream = streams_.add_request({request.id, route->dir, route->node});
-  stream->add_socket(client.fd());
-  server = connect_to(route->node, request);
-  if (!server) return (void)respond({wire::RelayStatus::kUnavailable, server.error().message});
-  stream->add_socket(server->fd());
-  if (!respond({wire::RelayStatus::kOk})) return;
-  enable_keepalive(client.fd());
-  enable_keepalive(server->fd());
-  auth::forward_bytes(client, *server);
+  forward_stream(client, request, {request.id, route->dir, route->node}, Origin::kPeer);
 }
 
 }  // namespace helium::relay

@@ -22,12 +22,9 @@ constexpr Timeout kStreamConnectTimeout{3000};
 constexpr Timeout kLeasePollInterval{20};
 constexpr Timeout kLinkSendTimeout{10'000};
 
-// Tells another node whether its stream has been opened. The node's own proxy only sees the connection close.
-bool report_outcome(auth::Channel& client, const Result<auth::Channel>& server) {
-  const wire::RelayResponse response =
-      server ? wire::RelayResponse{wire::RelayStatus::kOk}
-             : wire::RelayResponse{wire::RelayStatus::kUnavailable, server.error().message};
-  return client.send_all(as_bytes(wire::encode_relay_response(response))).has_value();
+wire::RelayResponse outcome_of(const Result<auth::Channel>& server) {
+  if (server) return {wire::RelayStatus::kOk};
+  return {wire::RelayStatus::kUnavailable, server.error().message};
 }
 
 // Copies the lines of a link until one side ends, and returns true if that was the agent's side. Unlike
@@ -94,16 +91,20 @@ Status Relay::check_target(const OpenStreams::Target& target, Origin origin) con
 void Relay::serve_stream(auth::Channel& client, const wire::RelayRequest& request, Origin origin) {
   if (request.kind == wire::RelayKind::kLink || (request.kind == wire::RelayKind::kPostgres && !request.link.empty()))
     return serve_link_or_session(client, request, origin);
-  // The other streams come from the control plane or lead to it, and need no lease.
-  const state::NodeId node = origin == Origin::kPeer ? nodes_.own() : mirror_.leader();
-  Result<auth::Channel> server = fail(ErrorCode::kUnavailable, "");
+  // The other streams come from the control plane or lead to it.
+  if (origin == Origin::kPeer) return forward_stream(client, request, {"", "", nodes_.own()}, origin);
   // A new leader closes the streams to the old one, which may never respond.
-  const std::unique_ptr<OpenStreams::Stream> stream =
-      streams_.add_request({origin == Origin::kPeer ? "" : OpenStreams::kControlPlane, "", node});
+  forward_stream(client, request, {OpenStreams::kControlPlane, "", mirror_.leader()}, origin);
+}
+
+void Relay::forward_stream(auth::Channel& client, const wire::RelayRequest& request, const OpenStreams::Target& target,
+                           Origin origin) {
+  Result<auth::Channel> server = fail(ErrorCode::kUnavailable, "");
+  const std::unique_ptr<OpenStreams::Stream> stream = streams_.add_request(target);
   stream->add_socket(client.fd());
-  server = connect_to(node, request);
+  server = connect_to(target.node, request);
   if (server) stream->add_socket(server->fd());
-  if ((origin == Origin::kPeer && !report_outcome(client, server)) || !server) return;
+  if ((origin == Origin::kPeer && !respond(client, outcome_of(server))) || !server) return;
   enable_keepalive(client.fd());
   enable_keepalive(server->fd());
   auth::forward_bytes(client, *server);
@@ -129,7 +130,7 @@ void Relay::serve_link_or_session(auth::Channel& client, const wire::RelayReques
     server = allowed ? connect_to(target.node, onward) : fail(allowed.error());
   }
   if (server) stream->add_socket(server->fd());
-  if ((origin == Origin::kPeer && !report_outcome(client, server)) || !server) return;
+  if ((origin == Origin::kPeer && !respond(client, outcome_of(server))) || !server) return;
 
   const std::function<bool()> may_send = [&, needs_lease = target.node == nodes_.own()] {
     while (needs_lease && !lease_.may_serve() && !stream->is_closed()) std::this_thread::sleep_for(kLeasePollInterval);
