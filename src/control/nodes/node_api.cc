@@ -261,7 +261,6 @@ bool should_hand_over_leadership(control::Engine& engine, const NodeReports& rep
       return daemon.name == "control" && daemon.is_healthy;
     };
     return other != nullptr && !election::should_avoid_leading(**cluster, other->id) &&
-
            std::ranges::any_of(each.second.daemons, is_healthy_control);
   });
 }

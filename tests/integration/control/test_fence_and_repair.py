@@ -9,7 +9,7 @@ import urllib.error
 import psycopg
 import pytest
 
-from harness.cluster import free_port_block, pid_alive, wait_until
+from harness.cluster import free_port_block, http, pid_alive, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
 
@@ -81,6 +81,7 @@ def test_a_safekeeper_with_an_empty_disk_is_replaced_while_commits_continue(clus
         listed = json.loads(cluster.helium("safekeeper", "list", "--json"))
         return [(each["id"], each["role"]) for each in listed] == [(1, "retired"), (2, "active"), (3, "active"), (4, "active")]
     wait_until(is_replaced, 120, "the replacement", interval=0.5)
+    wait_until(lambda: not http("GET", cluster.api_port + 1, "/v1/placement")["moves"], 60, "the end of the stored move")
     assert "was retired" in cluster.expect_error("safekeeper", "start", "1")
     # Both branches work without one more of the original safekeepers.
     cluster.helium("safekeeper", "stop", "2")
