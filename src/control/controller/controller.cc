@@ -21,6 +21,8 @@ using namespace std::chrono_literals;
 
 constexpr size_t kRunningRequestsMax = 16;
 constexpr placement::Millis kRequestInterval = 5s;  // A survey shows a request's effect within this time.
+// A safekeeper is retired for ever, so several surveys must show its loss.
+constexpr placement::Millis kLossConfirmationTime = 6s;
 constexpr unsigned kRetrySecondsMax = 10;
 
 // Stores which daemons should get no new timelines or tenants. A daemon whose health is unknown keeps its entries.
@@ -199,8 +201,10 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   metrics_.count_plan();
 
   Status first_error = policy.is_manual ? Status() : store_avoided_daemons(cluster, view);
+  const bool has_loss = !plan.moves.empty() && plan.moves[0].kind == placement::Move::Kind::kReplaceSafekeeper;
+  loss_seen_at_ = has_loss ? std::optional(loss_seen_at_.value_or(now)) : std::nullopt;
   for (const placement::Move& move : plan.moves) {
-    if (move.is_request()) continue;
+    if (move.is_request() || (has_loss && now - *loss_seen_at_ < kLossConfirmationTime)) continue;
     const Status committed = commit(cluster, move, policy);
     if (committed && move.is_stored()) records.moves[key_of(move)] = move;
     if (!committed && committed.error().code != ErrorCode::kExists && first_error) first_error = committed;

@@ -116,6 +116,7 @@ class Controller {
   placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);
   std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(jobs_mutex_);
   placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);
+  std::optional<placement::Millis> loss_seen_at_ GUARDED_BY(jobs_mutex_);  // Set while plans replace a safekeeper.
   std::optional<SettledPlan> settled_ GUARDED_BY(jobs_mutex_);
 };
 
