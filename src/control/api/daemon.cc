@@ -44,6 +44,8 @@
 #include "node/daemons/front.h"
 #include "common/io/unix_socket.h"
 #include "common/base/threads/thread_pool.h"
+#include "control/features/copies/copy.h"
+#include "control/features/upgrade/upgrade.h"
 
 namespace helium::api {
 namespace {
@@ -146,6 +148,9 @@ Status serve_cluster(control::Engine& engine) {
   if (!located.exists()) HELIUM_TRY(state::Cluster::open());  // This returns the error for a missing cluster.
 
   control::use_engine_for_commands(engine);
+  engine.set_step_handler(control::StepKind::kCopy, {control::build_copied_timeline});
+  engine.set_step_handler(control::StepKind::kUpgrade,
+                          {control::build_upgraded_timeline, control::begin_upgrade_step, control::clean_up_upgrade});
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());
   state::Cluster& cluster = *borrowed;
   const DirWatch dir(cluster.dir());

@@ -5,9 +5,9 @@
 #include "control/api/access/authorize.h"
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
-#include "control/core/copies/copy.h"
-#include "control/core/copies/copy_records.h"
-#include "control/core/copies/copy_rules.h"
+#include "control/features/copies/copy.h"
+#include "control/features/copies/copy_records.h"
+#include "control/features/copies/copy_rules.h"
 #include "control/core/endpoints/wake.h"
 #include "control/store/endpoint_records.h"
 

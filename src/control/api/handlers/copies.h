@@ -1,4 +1,4 @@
-// Handlers for masking rules, and for schema-only and anonymized branches. control/core/copies has the steps.
+// Handlers for masking rules, and for schema-only and anonymized branches. control/features/copies has the steps.
 #pragma once
 
 #include "control/api/call.h"

@@ -1,11 +1,11 @@
-// Handler for major version upgrades. control/core/upgrade has the rules and the steps.
+// Handler for major version upgrades. control/features/upgrade has the rules and the steps.
 #include "control/api/call.h"
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/operations/effects.h"
-#include "control/core/upgrade/upgrade.h"
-#include "control/core/upgrade/upgrade_rules.h"
+#include "control/features/upgrade/upgrade.h"
+#include "control/features/upgrade/upgrade_rules.h"
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
@@ -59,7 +59,7 @@ void upgrade_branch(Call& call) {
 // Returns the branch that has the new version once the operation has finished, and the id of the backup branch.
 json upgrade_response(Call& call) {
   const control::Operation& operation = call.operation;
-  const control::Step& step = *control::find_upgrade_step(operation);
+  const control::Step& step = *operation.find_step(control::StepKind::kUpgrade);
   // A failed dry run has discarded its copy.
   const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), operation.branch_id);
   json response = with_operation(call, "branch", branch_view(call, timeline != nullptr ? *timeline : call.branch()));

@@ -16,7 +16,6 @@
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/computes/node_choice.h"
-#include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/ports.h"
 #include "control/core/endpoints/registration.h"
@@ -31,6 +30,7 @@
 #include "node/endpoints/launcher.h"
 #include "node/endpoints/old_primaries.h"
 #include "node/endpoints/saved_assignments.h"
+#include "control/core/operations/operation.h"
 
 namespace helium::control {
 namespace {

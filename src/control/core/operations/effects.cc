@@ -15,7 +15,6 @@
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/computes/node_choice.h"
-#include "control/core/copies/copy.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/forced_stop.h"
@@ -24,8 +23,6 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
-#include "control/core/upgrade/upgrade.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
 #include "common/state/error_codes.h"
@@ -308,20 +305,19 @@ std::string recovery_id(const TenantTimelineId& id) {
 
 }  // namespace
 
-Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
+Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation, const StepHandler& handler) {
   const Step& step = operation.steps.at(operation.next_step);
   const TenantTimelineId id{operation.tenant, step.timeline};
   maybe_crash("before", step.kind);
   if (failpoint_is_set(Failpoint::kOperationsFail)) return fail(ErrorCode::kUnavailable, "a failpoint is set");
-  if (find_upgrade_step(operation) != nullptr) HELIUM_TRY(begin_upgrade_step(cluster, operation));
+  if (handler.before_each_step) HELIUM_TRY(handler.before_each_step(cluster, operation));
   Result<Lsn> outcome;
   Status done;
   if (step.kind == StepKind::kCreateTimeline)
     outcome = clients::create_in_storage(cluster, id);
-  else if (step.kind == StepKind::kUpgrade)
-    outcome = build_upgraded_timeline(cluster, operation);
-  else if (step.kind == StepKind::kCopy)
-    outcome = build_copied_timeline(cluster, operation);
+  else if (step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy)
+    outcome =
+        handler.perform ? handler.perform(cluster, operation) : fail(ErrorCode::kInternal, "the step has no handler");
   else if (operation.is_process_command())
     done = resume_process_command(cluster, operation, step);
   else

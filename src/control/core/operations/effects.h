@@ -8,8 +8,16 @@
 
 namespace helium::control {
 
+// Implements a kind of step that belongs to a feature outside this library. An operation may use only one handler.
+struct StepHandler {
+  Result<Lsn> (*perform)(state::Cluster&, const Operation&) = nullptr;
+  // If set, these run before each step of an operation that has such a step, and after it has finished or failed.
+  Status (*before_each_step)(state::Cluster&, const Operation&) = nullptr;
+  void (*after_end)(state::Cluster&, const Operation&) = nullptr;
+};
+
 // Performs the operation's next step. Pass the result to apply_step_outcome().
-Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
+Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation, const StepHandler& handler);
 
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);

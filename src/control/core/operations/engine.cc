@@ -10,8 +10,6 @@
 #include "control/core/operations/effects.h"
 #include "control/core/operations/step_outcome.h"
 #include "control/core/quotas.h"
-#include "control/core/upgrade/upgrade.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "control/store/documents.h"
 #include "control/core/operations/named_lock.h"
 
@@ -135,7 +133,10 @@ void Engine::start_task(const TaskKind& kind, const std::string& owner, std::fun
 Status Engine::run_step(state::Cluster& cluster, Operation& operation) {
   HELIUM_TRY(cluster.refresh());
   const size_t step = operation.next_step;
-  StepResult result{operation, perform_step(cluster, operation)};
+  StepHandler handler;
+  for (const auto& [kind, each] : step_handlers_)
+    if (operation.find_step(kind)) handler = each;
+  StepResult result{operation, perform_step(cluster, operation, handler)};
   MutexLock lock(mutex_);
   unstored_.push_back(&result);
   commit_ended_.wait(lock, [&]() REQUIRES(mutex_) { return result.stored || !is_storing_; });
@@ -145,6 +146,7 @@ Status Engine::run_step(state::Cluster& cluster, Operation& operation) {
   if (is_leader) store_step_results(cluster);
   HELIUM_TRY(*result.stored);
   operation = std::move(result.operation);
+  if (!operation.is_open() && handler.after_end) handler.after_end(cluster, operation);
   if (!result.outcome && result.outcome.error().code == kUncleanStop && operation.next_step > step) {
     log::info("an operation continues after an unclean stop",
               {{"operation", operation.id}, {"error", result.outcome.error()}});
@@ -207,7 +209,6 @@ Result<bool> Engine::run_steps(Operation& operation) {
   while (operation.is_open()) {
     if (const Status status = run_step(*cluster, operation); !status && operation.is_open())
       return fail(status.error());
-    if (!operation.is_open() && find_upgrade_step(operation) != nullptr) clean_up_upgrade(*cluster, operation);
   }
   return true;
 }

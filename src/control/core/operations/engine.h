@@ -11,6 +11,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/store/tenants/cluster_pool.h"
 #include "control/core/shares/work_queue.h"
+#include "control/core/operations/effects.h"
 
 namespace helium::control {
 
@@ -27,6 +28,8 @@ class Engine {
   // The queue must outlive the engine, and must run none of its tasks afterwards.
   explicit Engine(WorkQueue& queue) : queue_(queue) {}
   WorkQueue& queue() { return queue_; }
+  // Call this before any operation is submitted or resumed.
+  void set_step_handler(StepKind kind, const StepHandler& handler) { step_handlers_[kind] = handler; }
 
   // These are WorkQueue::add_reconciler() and submit_if_idle() for work that needs an up-to-date Cluster of its own.
   // The task is dropped if the state cannot be read, so a reconciler must repeat the call at its next run.
@@ -84,6 +87,7 @@ class Engine {
   void store_step_results(state::Cluster& cluster);
 
   WorkQueue& queue_;
+  std::map<StepKind, StepHandler> step_handlers_;
   state::ClusterPool clusters_;
   Mutex mutex_;
   CondVar commit_ended_;

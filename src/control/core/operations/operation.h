@@ -6,6 +6,7 @@
 #pragma once
 
 #include "common/base/text/fields.h"
+#include <algorithm>
 
 namespace helium::control {
 
@@ -61,6 +62,11 @@ struct Operation {
   std::vector<std::string> warnings{};
 
   bool is_open() const { return !has_failed && next_step < steps.size(); }
+  // Returns the first step of this kind, or null.
+  const Step* find_step(StepKind kind) const {
+    const auto found = std::ranges::find(steps, kind, &Step::kind);
+    return found == steps.end() ? nullptr : &*found;
+  }
   // True for the operations of `helium endpoint start`, `stop` and `restart` (see run_process_command()).
   bool is_process_command() const {
     return is_command && !steps.empty() && (steps[0].kind == StepKind::kSuspend || steps[0].kind == StepKind::kStart);
@@ -75,5 +81,8 @@ Status check_no_conflict(const Operation& operation, const std::vector<Operation
 
 // Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.
 Timeout retry_backoff(const Operation& operation);
+
+// The read-only endpoint from which a kCopy step reads has this prefix. It may start while its branch is closed.
+inline constexpr std::string_view kCopySourcePrefix = "copy-";
 
 }  // namespace helium::control

@@ -70,4 +70,15 @@ Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, con
   return check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
 }
 
+Status change_operation(state::Cluster& cluster, const Operation& operation,
+                        const std::function<void(Operation&)>& change) {
+  return cluster.update(operation.tenant, [&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(Operation stored, load_operation(cluster, operation.id));
+    change(stored);
+    stored.updated_at = state::unix_millis();
+    stage_operation(cluster, stored);
+    return {};
+  });
+}
+
 }  // namespace helium::control

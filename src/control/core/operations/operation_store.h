@@ -27,4 +27,8 @@ Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, co
 Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                       const state::TimelineConfig* timeline = nullptr);
 
+// Applies `change` to the stored operation under the cluster lock. `change` may also modify the tenant.
+Status change_operation(state::Cluster& cluster, const Operation& operation,
+                        const std::function<void(Operation&)>& change);
+
 }  // namespace helium::control

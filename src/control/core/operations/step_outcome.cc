@@ -2,7 +2,6 @@
 
 #include "control/core/branch_rules.h"
 #include "control/core/operations/operation.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "common/state/error_codes.h"
 
 namespace helium::control {
@@ -94,7 +93,8 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }
-  if (const Step* copy = step.kind == StepKind::kCopy ? &step : find_upgrade_step(operation); copy && !outcome) {
+  if (const Step* copy = step.kind == StepKind::kCopy ? &step : operation.find_step(StepKind::kUpgrade);
+      copy && !outcome) {
     ++operation.failures;
     operation.has_failed = true;
     return abandon_copy(*tenant, operation, *copy, now);

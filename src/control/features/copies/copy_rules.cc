@@ -1,16 +1,10 @@
-#include "control/core/copies/copy_rules.h"
+#include "control/features/copies/copy_rules.h"
 
 #include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "control/store/documents.h"
 
 namespace helium::control {
-
-HELIUM_FIELDS(CopyStep, source_project_id, source_branch_id, source_lsn, source_time, has_rows, keeps_unlisted,
-              process_id)
-
-Result<CopyStep> decode_copy_step(std::string_view text) { return decode_document<CopyStep>("copy", text); }
 
 Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_version, CopyStep step) {
   if (tenant.moving_to) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
@@ -21,7 +15,7 @@ Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_versi
   operation.action = "create_branch";
   // The source is not locked, so that a long copy cannot delay its restore. Such a restore makes the copy fail.
   operation.holds.insert(timeline.branch.id);
-  step.process_id = upgrade_process_id();
+  step.process_id = planning_process_id();
   operation.steps.push_back({.kind = StepKind::kCopy, .timeline = id, .input = json_text(step)});
   return {};
 }
@@ -46,6 +40,11 @@ Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, Ti
   mark_deleted(tenant, new_timeline, now);
   new_timeline.branch.is_closed = new_timeline.branch.is_purging = true;
   return {};
+}
+
+const std::string& planning_process_id() {
+  static const auto* const id = new std::string(hex(random_id_bytes()));  // Threads may use it after main() returns.
+  return *id;
 }
 
 }  // namespace helium::control

@@ -1,12 +1,4 @@
-#include "control/core/copies/copy.h"
-
-#include <fcntl.h>
-#include <sys/statvfs.h>
-#include <sys/wait.h>
-
-#include <csignal>
-#include <fstream>
-#include <thread>
+#include "control/features/copies/copy.h"
 
 #include "common/base/log.h"
 #include "common/base/text/json.h"
@@ -17,8 +9,8 @@
 #include "control/clients/branch_point.h"
 #include "control/clients/imports.h"
 #include "control/clients/storage_api.h"
-#include "control/core/copies/copy_records.h"
-#include "control/core/copies/copy_rules.h"
+#include "control/features/copies/copy_records.h"
+#include "control/features/copies/copy_rules.h"
 #include "control/core/endpoints/forced_stop.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/library_settings.h"
@@ -29,13 +21,11 @@
 #include "control/core/public_error.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
-#include "control/core/upgrade/upgrade.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
 #include "common/state/postgres_builds.h"
-#include "node/daemons/disk_reserve.h"
-#include "node/endpoints/launcher.h"
+#include "control/features/copies/transfer.h"
+#include "control/core/endpoints/points_in_time.h"
 
 namespace helium::control {
 namespace {
@@ -43,8 +33,7 @@ namespace {
 namespace fs = std::filesystem;
 using nlohmann::json;
 
-constexpr Timeout kCopyPollInterval{50};
-constexpr int kCopyPollsPerUpdate = 10;
+constexpr Timeout kCopyPollInterval{500};
 
 json copy_job(const state::Cluster& cluster, const char* action, const Endpoint& source,
               const std::vector<MaskingRule>& rules) {
@@ -55,20 +44,9 @@ json copy_job(const state::Cluster& cluster, const char* action, const Endpoint&
           {"rules", rules_for_job(rules)}};
 }
 
-// Returns the result or the error that `helium_transfer copy` has printed, or `if_missing` if there is neither.
-Result<json> decode_copy_output(const std::string& text, Error if_missing) {
-  try {
-    json output = parse_json(text);
-    if (output.contains("result")) return std::move(output["result"]);
-    const auto code = static_cast<ErrorCode>(output.at("code").get<int>());
-    if (code == ErrorCode::kClosed) return fail(std::move(if_missing));
-    return fail(Error{.code = output.at("is_public") ? kNotAllowed : code,
-                      .message = output.at("message").get<std::string>(),
-                      .detail = output.at("detail").get<std::string>(),
-                      .hint = output.at("hint").get<std::string>()});
-  } catch (const json::exception&) {
-    return fail(std::move(if_missing));
-  }
+// A closed connection means that the source or the temporary server was stopped, which `if_stopped` explains.
+Result<json> explain_closed_connection(Result<json> report, const Error& if_stopped) {
+  return !report && report.error().code == ErrorCode::kClosed ? fail(if_stopped) : std::move(report);
 }
 
 class CopyRun {
@@ -91,17 +69,19 @@ class CopyRun {
       if (!outcome) return;
       record.report = report_;
       stored.warnings = report_.value("warnings", std::vector<std::string>());
-      if (state::TimelineConfig* timeline = cluster_.config.find_timeline(id_)) timeline->system_id = system_id_;
     }));
     return outcome;
   }
 
  private:
   Result<Lsn> build() {
-    HELIUM_ASSIGN(step_, decode_copy_step(operation_.steps.at(operation_.next_step).input));
-    if (step_.process_id != upgrade_process_id())
+    HELIUM_ASSIGN(step_, decode_document<CopyStep>("copy", operation_.steps.at(operation_.next_step).input));
+    if (step_.process_id != planning_process_id())
       return fail(kTemporarilyUnavailable, "the copy was interrupted, and its data was discarded", "Start it again.");
-    store_progress({{"message", "Starting a read-only endpoint on the source"}, {"done", 0}, {"total", 0}});
+    const auto report = [&](const std::string& text) {
+      store_progress({{"message", text}, {"done", 0}, {"total", 0}});
+    };
+    report("Starting a read-only endpoint on the source");
     HELIUM_ASSIGN(const Endpoint source, start_source());
     HELIUM_ASSIGN(const std::vector<MaskingRule> rules, load_masking_rules(cluster_, operation_.id));
     HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster_, source.pg_version));
@@ -111,22 +91,13 @@ class CopyRun {
                 {"library_settings", library_settings_},
                 {"work_dir", (dir.path / "work").string()},
                 {"bin_dir", bin_dir.string()}});
-    HELIUM_ASSIGN(report_, run_job(job, dir.path));
+    HELIUM_ASSIGN(report_, run_job(job, dir));
     remove_source();
 
-    if (::rename((dir.path / "work/new").c_str(), (dir.path / "pgdata").c_str()) != 0)
-      return fail_errno("move the copy", errno);
-    const auto report_import = [&](const std::string& text) {
-      store_progress({{"message", text}, {"done", 0}, {"total", 0}});
-    };
-    report_import("Importing the copy");
-    const state::ClusterConfig config = cluster_.config;  // A copy, because storing the progress reloads the cluster.
-    const Status imported = clients::store_import(config, dir, [&] { return !check_not_canceled(); }, report_import);
+    report("Importing the copy");
+    const Result<Lsn> start_lsn = import_transferred(cluster_, dir, [&] { return !check_not_canceled(); }, report);
     HELIUM_TRY(check_not_canceled());
-    HELIUM_TRY(imported);
-    HELIUM_ASSIGN(const json created, clients::call_pageserver(config, "GET", clients::timeline_path(id_)));
-    system_id_ = created.value("system_identifier", "");
-    return clients::lsn_field(created, "initdb_lsn");
+    return start_lsn;
   }
 
   Result<state::TimelineConfig> find_source(const TenantId& tenant) const {
@@ -166,7 +137,7 @@ class CopyRun {
           select_library_settings(effective_pg_settings(cluster_.config, tenant, primary->settings)));
     endpoint.set_branch(timeline != nullptr ? *timeline : branch);
     // The housekeeper removes point-in-time endpoints that do not run, unless this lock is held.
-    const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
+    const NamedLock named_lock(point_lock_name(endpoint), std::chrono::seconds(25));
     {
       HELIUM_ASSIGN(const state::ClusterLock lock, cluster_.take_lock());
       HELIUM_TRY(cluster_.load(tenant));
@@ -186,59 +157,29 @@ class CopyRun {
       log::info("could not remove the endpoint of a copy", {{"operation", operation_.id}, {"why", removed.error()}});
   }
 
-  Result<json> run_job(const json& job, const fs::path& dir) {
-    HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
-    HELIUM_ASSIGN(const Fd input, open_file(dir / "job", O_CREAT | O_TRUNC | O_RDWR, 0600));
-    HELIUM_TRY(pwrite_all(input, as_bytes(json_text(job)), 0));
-    HELIUM_ASSIGN(const Fd output, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster_, temporary_units(cluster_, id_.tenant),
-                                                          {.argv = {program.string(), "copy"},
-                                                           .stdin_fd = input.get(),
-                                                           .stdout_fd = output.get(),
-                                                           .stderr_fd = progress.get(),
-                                                           .close_other_fds = true,
-                                                           .die_with_parent = true,
-                                                           .unblock_signals = true}));
-    std::ifstream progress_lines(dir / "progress");
-    for (int polls = 1; ::waitpid(child, nullptr, WNOHANG) == 0; ++polls) {
-      std::this_thread::sleep_for(kCopyPollInterval);
-      if (polls % kCopyPollsPerUpdate != 0) continue;
-      Status may_continue = check_not_canceled();
-      if (may_continue) may_continue = check_disk_space(dir);
-      if (!may_continue) {
-        signal_servers_in(dir);  // With SIGQUIT, PostgreSQL removes its shared memory.
-        ::kill(child, SIGKILL);
-        ::waitpid(child, nullptr, 0);
-        return fail(may_continue.error());
-      }
-      json latest;
-      progress_lines.clear();
-      for (std::string line; std::getline(progress_lines, line);) {
-        if (is_nested_too_deeply(line)) continue;
-        if (json parsed = try_parse_json(line); parsed.contains("message")) latest = std::move(parsed);
-      }
-      if (!latest.is_null()) store_progress(latest);
-    }
-    HELIUM_ASSIGN(const std::string text, read_text_file(dir / "report"));
-    return decode_copy_output(text, {.code = kTemporarilyUnavailable,
-                                     .message = "the copy has stopped, because its source was restored or deleted, or "
-                                                "one of its processes was killed",
-                                     .hint = "Start it again."});
+  Result<json> run_job(const json& job, const clients::ImportDir& dir) {
+    const Error stopped{
+        .code = kTemporarilyUnavailable,
+        .message =
+            "the copy has stopped, because its source was restored or deleted, or one of its processes was killed",
+        .hint = "Start it again."};
+    const Error disk_is_full{.code = kTemporarilyUnavailable,
+                             .message = "the server does not have enough disk space for the copy",
+                             .hint = "Ask the server's operator to free some."};
+    const auto on_poll = [&](const std::vector<std::string>& lines) {
+      const auto latest = std::ranges::find_if(lines, [](const std::string& line) {
+        return !is_nested_too_deeply(line) && try_parse_json(line).contains("message");
+      });
+      if (latest != lines.end()) store_progress(parse_json(*latest));
+      return check_not_canceled();
+    };
+    const Transfer transfer{{"copy"}, job, "result", stopped, disk_is_full, kCopyPollInterval, on_poll};
+    return explain_closed_connection(run_transfer(cluster_, dir, transfer), stopped);
   }
 
   Status check_not_canceled() {
     is_canceled_ |= load_copy(cluster_, id_.tenant, operation_.branch_id).value_or(CopyRecord()).is_cancel_requested;
     return is_canceled_ ? fail(kNotAllowed, "the copy was canceled") : Status();
-  }
-
-  // A tenant's expression or view can produce any amount of data, which must not fill the safekeepers' disk.
-  Status check_disk_space(const fs::path& dir) const {
-    struct statvfs disk{};
-    if (::statvfs(dir.c_str(), &disk) != 0) return {};
-    if (uint64_t{disk.f_bavail} * disk.f_frsize > node::disk_reserve_at(cluster_, dir)) return {};
-    return fail(kTemporarilyUnavailable, "the server does not have enough disk space for the copy",
-                "Ask the server's operator to free some.");
   }
 
   Status update(const std::function<void(CopyRecord&, Operation&)>& change) {
@@ -271,7 +212,6 @@ class CopyRun {
   std::map<std::string, std::string> library_settings_;  // Those of the source.
   bool is_canceled_ = false;
   json report_;
-  std::string system_id_;
 };
 
 }  // namespace
@@ -295,7 +235,7 @@ Result<json> list_masking_columns(const state::Cluster& cluster, const Endpoint&
   HELIUM_ASSIGN(const process::ProgramResult result,
                 process::run_with_options({.argv = command, .environment = process::restricted_environment()},
                                           json_text(copy_job(cluster, "columns", endpoint, rules))));
-  return decode_copy_output(result.output, timeout);
+  return explain_closed_connection(decode_transfer_report(result.output, "result", timeout), timeout);
 }
 
 }  // namespace helium::control

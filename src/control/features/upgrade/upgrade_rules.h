@@ -16,9 +16,7 @@ struct UpgradeOptions {
   bool is_forced = false;    // Accepts the loss of unlogged rows, replication slots and the progress of subscriptions.
   std::string process_id{};  // A random id of the process that may run the steps. Set by plan_upgrade().
 };
-Result<UpgradeOptions> decode_upgrade_options(std::string_view text);
-// Returns the id that plan_upgrade() stores when this process calls it.
-const std::string& upgrade_process_id();
+HELIUM_FIELDS(UpgradeOptions, pg_version, is_dry_run, is_forced, process_id)
 
 // Turns an operation that plan_branch() has planned for a child of `source` into an upgrade of `source`. That child,
 // which is the tenant's last timeline, becomes the new root timeline. `name` is the name of the copy in a dry run, and
@@ -27,8 +25,5 @@ const std::string& upgrade_process_id();
 Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineId source, UpgradeOptions options,
                     std::string name);
 Status finish_upgrade_plan(const state::TenantConfig& tenant, Operation& operation);
-
-// Returns the operation's kUpgrade step, or null if it is not an upgrade.
-const Step* find_upgrade_step(const Operation& operation);
 
 }  // namespace helium::control

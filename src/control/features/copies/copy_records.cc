@@ -1,4 +1,4 @@
-#include "control/core/copies/copy_records.h"
+#include "control/features/copies/copy_records.h"
 
 #include <set>
 

@@ -2,7 +2,7 @@
 // not hold the cluster lock.
 #pragma once
 
-#include "control/core/copies/masking_rules.h"
+#include "control/features/copies/masking_rules.h"
 #include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
 

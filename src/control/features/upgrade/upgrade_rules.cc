@@ -1,4 +1,4 @@
-#include "control/core/upgrade/upgrade_rules.h"
+#include "control/features/upgrade/upgrade_rules.h"
 
 #include <fmt/format.h>
 
@@ -7,19 +7,9 @@
 #include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
+#include "control/features/copies/copy_rules.h"
 
 namespace helium::control {
-
-HELIUM_FIELDS(UpgradeOptions, pg_version, is_dry_run, is_forced, process_id)
-
-Result<UpgradeOptions> decode_upgrade_options(std::string_view text) {
-  return decode_document<UpgradeOptions>("upgrade", text);
-}
-
-const std::string& upgrade_process_id() {
-  static const auto* const id = new std::string(hex(random_id_bytes()));  // Threads may use it after main() returns.
-  return *id;
-}
 
 Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineId source, UpgradeOptions options,
                     std::string name) {
@@ -42,7 +32,7 @@ Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineI
   new_timeline.pg_version = options.pg_version;
   new_timeline.system_id.clear();
   new_timeline.creation = state::PendingCreation();
-  options.process_id = upgrade_process_id();
+  options.process_id = planning_process_id();
   operation.steps.clear();
   if (!options.is_dry_run) operation.steps = {{StepKind::kClose, source}, {StepKind::kStopEndpoints, source}};
   operation.steps.push_back(
@@ -51,8 +41,8 @@ Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineI
 }
 
 Status finish_upgrade_plan(const state::TenantConfig& tenant, Operation& operation) {
-  const Step upgrade = *find_upgrade_step(operation);
-  HELIUM_ASSIGN(const UpgradeOptions options, decode_upgrade_options(upgrade.input));
+  const Step upgrade = *operation.find_step(StepKind::kUpgrade);
+  HELIUM_ASSIGN(const UpgradeOptions options, decode_document<UpgradeOptions>("upgrade", upgrade.input));
   const std::string endpoint = operation.steps.back().endpoint;
   operation.steps.push_back({.kind = StepKind::kStart, .endpoint = endpoint});
   if (!options.is_dry_run) {
@@ -67,11 +57,6 @@ Status finish_upgrade_plan(const state::TenantConfig& tenant, Operation& operati
   }
   operation.action = "import_data";  // Neon's clients accept only the actions that Neon has.
   return {};
-}
-
-const Step* find_upgrade_step(const Operation& operation) {
-  const auto found = std::ranges::find(operation.steps, StepKind::kUpgrade, &Step::kind);
-  return found == operation.steps.end() ? nullptr : &*found;
 }
 
 }  // namespace helium::control

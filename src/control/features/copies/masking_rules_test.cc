@@ -1,4 +1,4 @@
-#include "control/core/copies/masking_rules.h"
+#include "control/features/copies/masking_rules.h"
 
 #include <gtest/gtest.h>
 

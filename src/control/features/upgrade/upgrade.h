@@ -23,12 +23,4 @@ Result<Lsn> build_upgraded_timeline(state::Cluster& cluster, const Operation& op
 // endpoints that clients reach without the proxy. It is best effort, because `helium start` also does both.
 void clean_up_upgrade(state::Cluster& cluster, const Operation& operation);
 
-// Copies of branches (control/core/copies) also use the following functions.
-
-// Sends SIGQUIT to the PostgreSQL processes that work in `dir`, and returns true if there are any. They can outlive the
-// program that has started them, so they are found by their directory.
-bool signal_servers_in(const std::filesystem::path& dir);
-// Ends the import of a timeline and removes its directory. Logs a failure.
-void remove_import_files(state::Cluster& cluster, const TenantTimelineId& id, bool may_have_servers);
-
 }  // namespace helium::control

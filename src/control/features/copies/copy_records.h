@@ -3,7 +3,7 @@
 // so their caller must hold the cluster lock.
 #pragma once
 
-#include "control/core/copies/masking_rules.h"
+#include "control/features/copies/masking_rules.h"
 #include "control/store/cluster.h"
 
 namespace helium::control {

@@ -17,7 +17,8 @@ struct CopyStep {
   bool keeps_unlisted = false;  // Whether columns without a rule are kept. Otherwise they stop the run.
   std::string process_id{};     // The process that has planned the step. Another one does not resume it.
 };
-Result<CopyStep> decode_copy_step(std::string_view text);
+HELIUM_FIELDS(CopyStep, source_project_id, source_branch_id, source_lsn, source_time, has_rows, keeps_unlisted,
+              process_id)
 
 // Plans a copy as a new branch. Its timeline is appended to the tenant, with its branch id as its name.
 Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_version, CopyStep step);
@@ -27,7 +28,7 @@ Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_versi
 Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version,
                            CopyStep step, state::Instant now);
 
-// The read-only endpoint from which a copy reads has this prefix. It may start while its branch is closed.
-inline constexpr std::string_view kCopySourcePrefix = "copy-";
+// Returns the random id that this process stores in the kCopy and kUpgrade steps that it plans.
+const std::string& planning_process_id();
 
 }  // namespace helium::control

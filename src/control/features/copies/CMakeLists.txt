@@ -1,0 +1,1 @@
+add_component(copies UNOPTIMIZED PRECOMPILED control DEPS core)

@@ -1,0 +1,1 @@
+add_component(upgrade UNOPTIMIZED PRECOMPILED control DEPS copies)
