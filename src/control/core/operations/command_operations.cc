@@ -21,10 +21,10 @@ constexpr Timeout kConflictTimeout = std::chrono::seconds(30), kConflictPollInte
 
 // Returns what a command waits for while the operation runs, for a WaitNotice.
 std::string describe_wait(const state::ClusterConfig& config, const Operation& operation) {
-  const auto has_step = [&](StepKind kind) { return std::ranges::count(operation.steps, kind, &Step::kind) > 0; };
-  if (has_step(StepKind::kPurge)) return "the pageserver to remove layers and WAL";
-  if (has_step(StepKind::kPutEndpoint) || has_step(StepKind::kRemoveEndpoint)) return "the endpoint to be changed";
-  if (!has_step(StepKind::kCreateTimeline)) return "the pageserver and the object store";
+  if (operation.find_step(StepKind::kPurge)) return "the pageserver to remove layers and WAL";
+  if (operation.find_step(StepKind::kPutEndpoint) || operation.find_step(StepKind::kRemoveEndpoint))
+    return "the endpoint to be changed";
+  if (!operation.find_step(StepKind::kCreateTimeline)) return "the pageserver and the object store";
   const state::TimelineConfig* timeline = config.find_timeline({operation.tenant, operation.steps.front().timeline});
   if (timeline == nullptr || timeline->ancestor_id) return "the pageserver to create the branch";
   return fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline->pg_version);
@@ -77,7 +77,7 @@ Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant
     if (!current->is_process_command() || current->steps.front().kind == StepKind::kSuspend) print_resumed(*current);
     const Status done = run_stored_operation(cluster, *current);
     // An interrupted start normally ends as failed, which is no error of the current command.
-    if (!done && !current->is_process_command()) keep_first_error(first_error, fail(done.error()));
+    if (!current->is_process_command()) keep_first_error(first_error, done);
   }
   return first_error;
 }
@@ -99,8 +99,7 @@ Status finish_creations_without_operation(state::Cluster& cluster, const TenantI
       print_resumed(operation);
       return {};
     };
-    if (const Status done = run_command_operation(cluster, {.tenant = tenant_id}, plan); !done)
-      keep_first_error(first_error, fail(done.error()));
+    keep_first_error(first_error, run_command_operation(cluster, {.tenant = tenant_id}, plan));
   }
   return first_error;
 }
@@ -148,15 +147,11 @@ Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, co
   const Status outcome = work();
   if (!load_operation(cluster, operation.id)) return outcome;
   // If this commit fails, the operation is resumed later and finds its work done.
-  (void)cluster.update(endpoint.tenant, [&](state::ClusterConfig&) -> Status {
-    HELIUM_ASSIGN(Operation ended, load_operation(cluster, operation.id));
-    ended.updated_at = state::unix_millis();
+  (void)change_operation(cluster, operation, [&](Operation& ended) {
     if (!outcome) ended.error = outcome.error();
     ended.failures = !outcome;
     ended.has_failed = !outcome && outcome.error().code != kUncleanStop;
     if (!ended.has_failed) ended.next_step = ended.steps.size();
-    stage_operation(cluster, ended);
-    return {};
   });
   return outcome;
 }

@@ -38,48 +38,37 @@ void maybe_crash(std::string_view when, StepKind kind) {
   hit_failpoint(Failpoint::kControlDiesAt, fmt::format("{} {}", when, enum_name(kind)));
 }
 
-// Registers an endpoint as a command has described it. Unlike the API, a command can set every field, also the ports.
-Status put_endpoint_of_command(state::Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(Endpoint requested, state::decode_endpoint(registration));
+// Stores a registration. Unlike the API, a command can set every field, also the ports.
+Status register_requested(state::Cluster& cluster, Endpoint& requested, bool is_command) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(requested.tenant));
-  const Result<Endpoint> existing = find_endpoint(cluster, requested.name);
+  Result<Endpoint> existing = find_endpoint(cluster, requested.name);
   if (existing && existing->branch_id != requested.branch_id)
     return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
-  requested.autostart = existing && existing->autostart;
-  requested.node = existing ? existing->node : node_for_new_endpoint(cluster, requested);
-  // Another endpoint may have been given the same ports since the command chose them.
-  if (!requested.has_fixed_ports && !check_ports_unused(cluster, requested)) {
-    HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
-  }
-  HELIUM_TRY(check_ports_unused(cluster, requested));
-  return store_endpoint(cluster, requested);
-}
-
-Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
-  HELIUM_ASSIGN(Endpoint requested, state::decode_endpoint(registration));
-  {
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load(requested.tenant));
-    if (Result<Endpoint> existing = find_endpoint(cluster, requested.name)) {
-      if (existing->branch_id != requested.branch_id)
-        return fail(ErrorCode::kExists,
-                    fmt::format("endpoint name '{}' is now used on another branch", requested.name));
-      existing->api_settings = requested.api_settings;
-      existing->settings = requested.settings;
-      requested = *existing;
-    } else {
-      requested.autostart = requested.has_fixed_ports = false;
-      // The API's endpoints have no TCP ports. Clients reach them through the proxy.
-      requested.pg_port = requested.http_port = 0;
-      if (requested.api_settings.created_at == 0) {
-        HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
-      }
-      requested.node = node_for_new_endpoint(cluster, requested);
+  if (is_command) {
+    requested.autostart = existing && existing->autostart;
+    requested.node = existing ? existing->node : node_for_new_endpoint(cluster, requested);
+    // Another endpoint may have been given the same ports since the command chose them.
+    if (!requested.has_fixed_ports && !check_ports_unused(cluster, requested)) {
+      HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
     }
-    HELIUM_TRY(store_endpoint(cluster, requested, cluster.identity()));
+    HELIUM_TRY(check_ports_unused(cluster, requested));
+    return store_endpoint(cluster, requested);
   }
-  return requested.api_settings.is_disabled ? Status() : send_suspend_timeout(cluster, requested);
+  if (existing) {
+    existing->api_settings = requested.api_settings;
+    existing->settings = requested.settings;
+    requested = *existing;
+  } else {
+    requested.autostart = requested.has_fixed_ports = false;
+    // The API's endpoints have no TCP ports. Clients reach them through the proxy.
+    requested.pg_port = requested.http_port = 0;
+    if (requested.api_settings.created_at == 0) {
+      HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
+    }
+    requested.node = node_for_new_endpoint(cluster, requested);
+  }
+  return store_endpoint(cluster, requested, cluster.identity());
 }
 
 Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const Step& step) {
@@ -293,8 +282,11 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::tenant_path(id.tenant) + "/config",
                                           try_parse_json(step.input)));
       return {};
-    case StepKind::kPutEndpoint:
-      return is_command ? put_endpoint_of_command(cluster, step.input) : put_endpoint(cluster, step.input);
+    case StepKind::kPutEndpoint: {
+      HELIUM_ASSIGN(Endpoint endpoint, state::decode_endpoint(step.input));
+      HELIUM_TRY(register_requested(cluster, endpoint, is_command));
+      return is_command || endpoint.api_settings.is_disabled ? Status() : send_suspend_timeout(cluster, endpoint);
+    }
     default: return perform_at_endpoint(cluster, id.tenant, step);
   }
 }

@@ -83,28 +83,9 @@ Status notify_computes(state::Cluster& cluster, const TenantId& tenant,
   return first_error;
 }
 
-Status update_tenant(state::Cluster& cluster, const TenantId& id,
-                     const std::function<void(state::TenantConfig&)>& change) {
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
-    HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(config, to_string(id)));
-    change(*tenant);
-    return {};
-  });
-}
-
 bool is_being_created(const state::TenantConfig& tenant) {
   return std::ranges::all_of(tenant.timelines,
                              [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
-}
-
-Status store_target(state::Cluster& cluster, const TenantId& id, uint64_t target, const std::stop_token& stop) {
-  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
-    if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the move was canceled");
-    HELIUM_TRY(config.find_pageserver(target));
-    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
-    moved->begin_move(target);
-    return {};
-  });
 }
 
 // Applies `change` unless a failover has replaced the move to `target`.
@@ -125,8 +106,18 @@ Status end_move(state::Cluster& cluster, const TenantId& id, uint64_t target) {
   });
 }
 
-// Performs the rest of steps 2 and 3 in migration.h, directly after store_target().
-Status notify_and_attach(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
+// Records the migration, notifies the computes and attaches the tenant at the target pageserver (steps 2 and 3 in
+// migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
+// stop the attach, and the computes are directed to the target right away instead of after it has caught up.
+Status begin_move_and_attach(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves,
+                             const std::stop_token& stop) {
+  HELIUM_TRY(cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+    if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the move was canceled");
+    HELIUM_TRY(config.find_pageserver(target));
+    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
+    moved->begin_move(target);
+    return {};
+  }));
   const state::TenantConfig* tenant = cluster.config.find_tenant(id);
   const bool is_new = is_being_created(*tenant);
   if (tenant->pageserver != target) {
@@ -143,9 +134,7 @@ Status notify_and_attach(state::Cluster& cluster, const TenantId& id, uint64_t t
   return source_serves ? Status() : notify_computes(cluster, id);
 }
 
-// Records the migration, notifies the computes and attaches the tenant at the target pageserver (steps 2 and 3 in
-// migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
-// stop the attach, and the computes are directed to the target right away instead of after it has caught up.
+// Calls begin_move_and_attach() under the locks of a planned migration.
 Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves,
                         const std::stop_token& stop) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
@@ -155,8 +144,7 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
     HELIUM_ASSIGN(state::WorkLock lock, state::lock_timeline_list(cluster, id, state::WorkLock::Mode::kExclusive));
     timeline_list.emplace(std::move(lock));
   }
-  HELIUM_TRY(store_target(cluster, id, target, stop));
-  return notify_and_attach(cluster, id, target, source_serves);
+  return begin_move_and_attach(cluster, id, target, source_serves, stop);
 }
 
 // Waits until the target pageserver has ingested as much WAL as the pageservers that the tenant is leaving (step 4 in
@@ -261,8 +249,7 @@ Status fail_over_tenant(state::Cluster& cluster, TenantId id, uint64_t target, s
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
   if (tenant->pageserver == target && !tenant->moving_to) return {};
   HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
-  HELIUM_TRY(store_target(cluster, id, target, stop));
-  HELIUM_TRY(notify_and_attach(cluster, id, target, /*source_serves=*/false));
+  HELIUM_TRY(begin_move_and_attach(cluster, id, target, /*source_serves=*/false, stop));
   return end_move(cluster, id, target);
 }
 
@@ -295,9 +282,11 @@ Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t page
   }
   const state::TenantConfig* current = cluster.config.find_tenant(id);
   const uint64_t assignment = current != nullptr ? current->assignment : 0;
-  return update_tenant(cluster, id, [&](state::TenantConfig& moved) {
+  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
     // A failover may have taken the tenant there and away again in the meantime.
-    if (moved.assignment == assignment) moved.left_at.erase(pageserver);
+    if (moved->assignment == assignment) moved->left_at.erase(pageserver);
+    return {};
   });
 }
 
