@@ -174,11 +174,7 @@ void choose_merge_login(Call& call, MergeRequest& request, const jobs::Login& re
   const state::TimelineConfig& target = branch_or_key_parent(call, request.target_branch_id);
   call.primary_of(target);
   const control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {request.tenant, target.id}));
-  const jobs::Login login = or_throw(jobs::choose_login(catalog, requested));
-  if (catalog.roles.at(login.role).sealed_password.empty()) {
-    reject_request(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", login.role),
-                   "Reset the role's password through the API, or choose another role.");
-  }
+  const jobs::Login login = or_throw(jobs::choose_login_with_password(catalog, requested));
   request.database = login.database;
   request.role = login.role;
 }

@@ -84,9 +84,7 @@ json merge_request_response(Call& call, const merges::MergeRequest& request) {
   if (request.plan) view["rules"] = request.plan->rules;
   if (!request.result.is_null()) view.update({{"result", request.result}, {"digest", request.digest()}});
   if (request.needs_job()) {
-    const jobs::Progress progress = merges::request_progress(request);
-    view["progress"] = {
-        {"phase", progress.phase}, {"message", progress.message}, {"done", progress.done}, {"total", progress.total}};
+    view["progress"] = merges::request_progress(request);
   } else if (!request.error.empty()) {
     view["error"] = {{"message", request.error}};
   }

@@ -7,7 +7,6 @@
 #include <set>
 #include <utility>
 
-#include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "common/sandbox/bubblewrap.h"
@@ -31,26 +30,8 @@ namespace {
 constexpr Timeout kComputeLockTimeout = std::chrono::seconds(25), kComputeStopTimeout = std::chrono::seconds(10),
                   kComputeCatalogTimeout = std::chrono::seconds(30);
 
-// The names of the computes that running jobs own. A name is added before its endpoint is stored.
-class OwnedComputes {
- public:
-  void add(const std::string& name) {
-    const MutexLock lock(mutex_);
-    names_.insert(name);
-  }
-  void remove(const std::string& name) {
-    const MutexLock lock(mutex_);
-    names_.erase(name);
-  }
-  bool contains(const std::string& name) {
-    const MutexLock lock(mutex_);
-    return names_.contains(name);
-  }
-
- private:
-  Mutex mutex_;
-  std::set<std::string> names_ GUARDED_BY(mutex_);
-} owned_computes;
+// A job holds this NamedLock from before its compute's endpoint is stored until it has tried to remove it.
+std::string owner_lock_name(const state::Endpoint& endpoint) { return "the job of " + endpoint.name; }
 
 Status stop_and_destroy(state::Cluster& cluster, const state::Endpoint& endpoint) {
   const control::NamedLock named_lock(control::point_lock_name(endpoint), kComputeLockTimeout);
@@ -65,7 +46,6 @@ Status stop_and_destroy(state::Cluster& cluster, const state::Endpoint& endpoint
 // After a failure, remove_abandoned_computes() tries again.
 void remove_compute(control::Engine& engine, const state::Endpoint& endpoint) {
   if (const auto cluster = engine.borrow_cluster()) (void)stop_and_destroy(**cluster, endpoint);
-  owned_computes.remove(endpoint.name);
   control::take_forced_stop(endpoint.name);
 }
 
@@ -120,6 +100,13 @@ Result<Login> choose_login(const control::Catalog& catalog, Login login) {
   return login;
 }
 
+Result<Login> choose_login_with_password(const control::Catalog& catalog, const Login& requested) {
+  HELIUM_ASSIGN(const Login login, choose_login(catalog, requested));
+  if (!catalog.roles.at(login.role).sealed_password.empty()) return login;
+  return fail(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", login.role),
+              "Reset the role's password through the API, or choose another role.");
+}
+
 json Connection::parameters() const {
   json parameters{{"host", fmt::format("/proc/self/fd/{}", socket_dir.get())},
                   {"port", std::to_string(port)},
@@ -133,12 +120,8 @@ json Connection::parameters() const {
 Result<Connection> connect_to_primary(state::Cluster& cluster, const state::Endpoint& primary, const Login& login) {
   HELIUM_TRY(control::wake_endpoint(cluster, primary.name));
   HELIUM_ASSIGN(const control::Catalog catalog, control::observe_catalog(cluster, {primary.tenant, primary.timeline}));
-  HELIUM_ASSIGN(const Login chosen, choose_login(catalog, login));
+  HELIUM_ASSIGN(const Login chosen, choose_login_with_password(catalog, login));
   const std::string& encrypted = catalog.roles.at(chosen.role).sealed_password;
-  if (encrypted.empty()) {
-    return fail(kPasswordNotStored, fmt::format("the password of role '{}' is not stored", chosen.role),
-                "Reset the role's password through the API, or choose another role.");
-  }
   HELIUM_ASSIGN(Connection connection, open_connection(cluster, primary, chosen));
   HELIUM_ASSIGN(connection.password, control::decrypt_password(cluster, primary.tenant, chosen.role, encrypted));
   connection.timeline = primary.timeline;
@@ -159,8 +142,8 @@ Result<StateCompute> StateCompute::start(Job& job, const State& state) {
   endpoint.is_point_in_time = true;
   // The state may have user mappings that the job's creator must not use, as at the very start of an untrusted copy.
   endpoint.settings = {{"helium.outgoing_connections", "off"}};
-  owned_computes.add(endpoint.name);
   StateCompute compute(job, endpoint);
+  compute.owner_lock_ = std::make_shared<control::NamedLock>(owner_lock_name(endpoint), Timeout(0));
   HELIUM_TRY(register_and_wake(*cluster, endpoint));
   HELIUM_ASSIGN(const std::string listed, http::expect_ok(control::call_agent(*cluster, endpoint, "GET", "/v1/catalog",
                                                                               "", kComputeCatalogTimeout)));
@@ -168,42 +151,19 @@ Result<StateCompute> StateCompute::start(Job& job, const State& state) {
   return compute;
 }
 
-Result<std::vector<StateCompute>> StateCompute::start_all(Job& job, const std::vector<State>& states) {
-  std::vector<std::optional<Result<StateCompute>>> started(states.size());
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < states.size(); ++i) {
-    const auto start_one = [&, i] { started[i].emplace(start(job, states[i])); };
-    if (Result<std::thread> thread = start_thread(start_one))
-      threads.push_back(std::move(*thread));
-    else
-      start_one();
-  }
-  for (std::thread& thread : threads) thread.join();
-  std::vector<StateCompute> computes;
-  for (std::optional<Result<StateCompute>>& each : started) {
-    if (!*each) return fail(each->error());
-    computes.push_back(std::move(**each));
-  }
-  return computes;
-}
-
-StateCompute::StateCompute(StateCompute&& other) noexcept
-    : job_(std::exchange(other.job_, nullptr)),
-      endpoint_(std::move(other.endpoint_)),
-      catalog_(std::move(other.catalog_)) {}
-
 StateCompute::~StateCompute() {
-  if (job_ == nullptr) return;
+  if (!owner_lock_) return;
   if (control::take_forced_stop(endpoint_.name)) job_->note_lost_branch();
-  job_->after_end([&engine = job_->engine(), endpoint = endpoint_] { remove_compute(engine, endpoint); });
+  job_->after_end(
+      [&engine = job_->engine(), endpoint = endpoint_, lock = owner_lock_] { remove_compute(engine, endpoint); });
 }
 
 void StateCompute::remove() {
-  if (job_ != nullptr) remove_compute(std::exchange(job_, nullptr)->engine(), endpoint_);
+  if (const auto lock = std::exchange(owner_lock_, nullptr)) remove_compute(job_->engine(), endpoint_);
 }
 
 Result<Connection> StateCompute::connect(const Login& login) const {
-  CHECK(job_ != nullptr);
+  CHECK(owner_lock_ != nullptr);
   HELIUM_ASSIGN(const Login chosen, choose_login(catalog_, login));
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
   return open_connection(*cluster, endpoint_, chosen);
@@ -211,7 +171,7 @@ Result<Connection> StateCompute::connect(const Login& login) const {
 
 Status remove_abandoned_computes(state::Cluster& cluster) {
   for (const state::Endpoint& endpoint : control::point_in_time_endpoints(cluster)) {
-    if (state::is_job_endpoint(endpoint) && !owned_computes.contains(endpoint.name))
+    if (state::is_job_endpoint(endpoint) && !control::NamedLock::is_held(owner_lock_name(endpoint)))
       HELIUM_TRY(stop_and_destroy(cluster, endpoint));
   }
   return {};

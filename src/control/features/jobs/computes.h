@@ -22,6 +22,8 @@ struct Login {
 // Fills in the defaults, and checks that the database exists and that the role can log in. `catalog` lists no
 // superusers. If the owner cannot log in, the default is the oldest role that can. Does no I/O.
 Result<Login> choose_login(const control::Catalog& catalog, Login requested);
+// Also fails with kPasswordNotStored unless the password of that role is stored.
+Result<Login> choose_login_with_password(const control::Catalog& catalog, const Login& requested);
 
 // The way to one PostgreSQL server for a program that run_program() starts. The program's user cannot enter the
 // cluster's directory, so it inherits the directory of the Unix socket as a descriptor.
@@ -48,10 +50,8 @@ Result<Connection> connect_to_primary(state::Cluster& cluster, const state::Endp
 class StateCompute {
  public:
   static Result<StateCompute> start(Job& job, const State& state);
-  // Starts one compute for each state, in parallel.
-  static Result<std::vector<StateCompute>> start_all(Job& job, const std::vector<State>& states);
 
-  StateCompute(StateCompute&& other) noexcept;
+  StateCompute(StateCompute&& other) = default;
   ~StateCompute();  // Leaves the compute to be removed when the job has ended.
   void remove();    // Removes the compute now, for a job that goes on.
 
@@ -63,7 +63,8 @@ class StateCompute {
  private:
   StateCompute(Job& job, state::Endpoint endpoint) : job_(&job), endpoint_(std::move(endpoint)) {}
 
-  Job* job_;  // Null after the compute was removed or moved.
+  Job* job_;
+  std::shared_ptr<void> owner_lock_;  // Null after the compute was removed or moved.
   state::Endpoint endpoint_;
   control::Catalog catalog_;
 };

@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include "control/clients/storage_api.h"
-#include "control/core/operations/named_lock.h"
 #include "control/core/storage_errors.h"
 #include "control/features/jobs/program.h"
 #include "control/store/documents.h"
+#include <future>
 
 namespace helium::jobs {
 namespace {
@@ -41,11 +41,13 @@ Result<json> compare_states(Job& job, DiffRequest request) {
     result["from"]["is_merge_base"] = request.is_from_merge_base;
   }
   job.set_progress({"start", "starting a read-only compute for each state"});
-  HELIUM_ASSIGN(const std::vector<StateCompute> computes,
-                StateCompute::start_all(job, {request.from.state, request.to.state}));
-  HELIUM_ASSIGN(const Connection to, connect_to_side(computes[1], request.login, "second"));
+  // If no thread is available, get() starts the second compute.
+  auto starting = std::async([&] { return StateCompute::start(job, request.to.state); });
+  HELIUM_ASSIGN(const StateCompute first, StateCompute::start(job, request.from.state));
+  HELIUM_ASSIGN(const StateCompute second, starting.get());
+  HELIUM_ASSIGN(const Connection to, connect_to_side(second, request.login, "second"));
   // Without a requested role, each side uses the owner that the database had in that state.
-  HELIUM_ASSIGN(const Connection from, connect_to_side(computes[0], {to.login.database, request.login.role}, "first"));
+  HELIUM_ASSIGN(const Connection from, connect_to_side(first, {to.login.database, request.login.role}, "first"));
   result.update({{"database_name", to.login.database}, {"role_name", to.login.role}});
   job.publish(result);
 
@@ -138,13 +140,10 @@ Result<std::optional<std::filesystem::path>> diff_script(control::Engine& engine
                                                          const std::string& id, Timeout wait) {
   HELIUM_ASSIGN(const std::filesystem::path file, diff_file(tenant, id));
   const std::string script_id = id + ".sql";
-  {
-    const control::NamedLock named_lock("start job " + script_id, wait);
-    if (!named_lock) return std::nullopt;
-    if (!find_job(tenant, script_id)) {
-      HELIUM_TRY(start_job(engine, {.tenant = tenant, .kind = "sql", .id = script_id},
-                           [file](Job& job) { return write_script(job, file); }));
-    }
+  if (!find_job(tenant, script_id)) {
+    const auto work = [file](Job& job) { return write_script(job, file); };
+    const Result<JobRecord> started = start_job(engine, {.tenant = tenant, .kind = "sql", .id = script_id}, work);
+    if (!find_job(tenant, script_id)) HELIUM_TRY(started);  // Another request may have started it first.
   }
   HELIUM_ASSIGN(const JobRecord record, find_job(tenant, script_id, wait));
   if (record.status == JobStatus::kRunning) return std::nullopt;

@@ -14,7 +14,6 @@
 #include "common/base/text/json.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
-#include "control/core/operations/named_lock.h"
 #include "control/core/public_error.h"
 #include "control/store/documents.h"
 
@@ -48,10 +47,7 @@ struct JobTable {
     return project != projects.end() && project->second.contains(id) ? &project->second.at(id) : nullptr;
   }
 };
-JobTable& job_table() {
-  static JobTable* const table = new JobTable;  // Never destroyed, because the threads of jobs are not joined.
-  return *table;
-}
+JobTable& job_table = *new JobTable;  // Never destroyed, because the threads of jobs are not joined.
 
 // The record is not synced. After a power failure it may be unreadable, and open_jobs() then deletes the job. The
 // program has already synced its files.
@@ -117,9 +113,8 @@ Result<std::unique_ptr<Job>> register_job(control::Engine& engine, JobRecord& re
   record.expires_at = record.created_at + kJobRetentionMs;
   const fs::path files = job_dir(record.tenant, record.id);
   auto job = std::make_unique<Job>(engine, record, files, parent);
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);  // remove_old_jobs() removes the directories of projects under this lock.
-  if (table.find(record.tenant, record.id)) return fail(kObjectConflict, "a job with this id already exists");
+  const MutexLock lock(job_table.mutex);  // remove_old_jobs() removes the directories of projects under this lock.
+  if (job_table.find(record.tenant, record.id)) return fail(kObjectConflict, "a job with this id already exists");
   std::error_code error;
   fs::create_directories(files, error);
   if (error) return fail_errno("could not create the directory of a job", error.value());
@@ -127,44 +122,22 @@ Result<std::unique_ptr<Job>> register_job(control::Engine& engine, JobRecord& re
     remove_tree(files.parent_path());
     return fail(written.error());
   }
-  table.projects[record.tenant][record.id] = {
+  job_table.projects[record.tenant][record.id] = {
       .created_at = record.created_at, .expires_at = record.expires_at, .record = record, .running = job.get()};
   return job;
 }
 
-Result<json> run_catching(Job& job, const Job::Work& work) {
-  try {
-    return work(job);
-  } catch (const Error& error) {
-    return fail(error);
-  } catch (const json::exception& error) {
-    return fail(ErrorCode::kInternal, fmt::format("a job received JSON of an unexpected form (error {})", error.id));
-  } catch (const std::exception& error) {
-    return fail(ErrorCode::kInternal, error.what());
-  }
-}
-
 }  // namespace
-
-Job::Job(control::Engine& engine, const JobRecord& record, fs::path dir, Job* parent)
-    : engine_(engine),
-      tenant_(record.tenant),
-      id_(record.id),
-      key_id_(record.key_id),
-      dir_(std::move(dir)),
-      parent_(parent) {}
 
 void Job::set_progress(const Progress& progress) {
   if (parent_ != nullptr) parent_->set_progress(progress);
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  if (JobEntry* entry = table.find(tenant_, id_); entry && entry->running) entry->record->progress = progress;
+  const MutexLock lock(job_table.mutex);
+  if (JobEntry* entry = job_table.find(tenant(), id()); entry && entry->running) entry->record->progress = progress;
 }
 
 void Job::publish(const json& result) {
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  if (JobEntry* entry = table.find(tenant_, id_); entry && entry->running) entry->record->result = result;
+  const MutexLock lock(job_table.mutex);
+  if (JobEntry* entry = job_table.find(tenant(), id()); entry && entry->running) entry->record->result = result;
 }
 
 Status Job::check_not_canceled() const {
@@ -177,7 +150,7 @@ void Job::after_end(std::function<void()> action) {
 }
 
 Result<std::string> Job::run_child(JobRecord record, const Work& work) {
-  if (record.key_id == 0) record.key_id = key_id_;
+  if (record.key_id == 0) record.key_id = initial_.key_id;
   HELIUM_ASSIGN(const std::unique_ptr<Job> child, register_job(engine_, record, this));
   HELIUM_TRY(child->run(work));
   return record.id;
@@ -189,38 +162,35 @@ Status Job::run(const Work& work) {
     outcome = fail(kObjectConflict, "a branch was restored, disabled or deleted while the job read it",
                    "Start the job again.");
   if (!outcome && is_canceled()) outcome = fail(check_not_canceled().error());
-  JobRecord record = *find_job(tenant_, id_);
+  JobRecord record = *find_job(tenant(), id());
   record.ended_at = state::unix_millis();
   record.progress = {};
   record.status = outcome ? JobStatus::kFinished : is_canceled() ? JobStatus::kCanceled : JobStatus::kFailed;
   if (outcome) record.result = std::move(*outcome);
   if (record.status == JobStatus::kFailed) {
-    record.error = control::public_text(outcome.error(), id_);
+    record.error = control::public_text(outcome.error(), id());
     // A public message is not logged, because it may quote the tenant's data.
     if (!control::is_public(outcome.error()))
-      log::warn("a job failed", {{"request", id_}, {"project", to_string(tenant_)}, {"error", outcome.error()}});
+      log::warn("a job failed", {{"request", id()}, {"project", to_string(tenant())}, {"error", outcome.error()}});
   }
   if (!outcome) remove_tree(dir_);
   const bool is_stored = write_record(dir_.parent_path(), record).has_value();
   const uint64_t bytes = bytes_in(dir_) + bytes_in(dir_.parent_path());
   std::vector<std::string> excess;
   {
-    JobTable& table = job_table();
-    const MutexLock lock(table.mutex);
-    JobEntry& entry = *table.find(tenant_, id_);
+    const MutexLock lock(job_table.mutex);
+    JobEntry& entry = *job_table.find(tenant(), id());
     entry = {.created_at = record.created_at, .expires_at = record.expires_at, .stored_bytes = bytes};
     if (!is_stored) entry.record = std::move(record);
-    excess = jobs_over_limit(table.projects[tenant_]);
-    table.ended.notify_all();
+    excess = jobs_over_limit(job_table.projects[tenant()]);
+    job_table.ended.notify_all();
   }
-  std::vector<std::function<void()>> actions;
-  {
-    const MutexLock lock(mutex_);
-    actions.swap(after_end_);
-  }
+  MutexLock lock(mutex_);
+  const std::vector<std::function<void()>> actions = std::exchange(after_end_, {});
+  lock.unlock();
   for (const std::function<void()>& action : actions) action();
-  for (const std::string& id : excess) {
-    if (id != id_) delete_job(tenant_, id);
+  for (const std::string& other : excess) {
+    if (other != id()) delete_job(tenant(), other);
   }
   return outcome ? Status() : fail(outcome.error());
 }
@@ -248,39 +218,37 @@ Status open_jobs(const state::Cluster& cluster) {
       entry.stored_bytes = bytes_in(each) + bytes_in(each / "files");
     }
   }
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  table.dir = dir;
-  table.projects = std::move(projects);
+  const MutexLock lock(job_table.mutex);
+  job_table.dir = dir;
+  job_table.projects = std::move(projects);
   return {};
 }
 
 Result<JobRecord> start_job(control::Engine& engine, JobRecord record, Job::Work work) {
   // A job that has just ended keeps its slot while it removes its computes. The next job waits for that.
   constexpr Timeout kSlotTimeout = std::chrono::seconds(1);
-  JobTable& table = job_table();
   const TenantId tenant = record.tenant;
   {
-    MutexLock lock(table.mutex);
-    if (::mkdir(table.dir.c_str(), 0700) != 0 && errno != EEXIST)
+    MutexLock lock(job_table.mutex);
+    if (::mkdir(job_table.dir.c_str(), 0700) != 0 && errno != EEXIST)
       return fail_errno("could not create the directory for jobs", errno);
-    const auto has_slot = [&]() REQUIRES(table.mutex) {
-      return table.threads.count(tenant) < kRunningJobsPerProject && table.threads.size() < kRunningJobsMax;
+    const auto has_slot = [&]() REQUIRES(job_table.mutex) {
+      return job_table.threads.count(tenant) < kRunningJobsPerProject && job_table.threads.size() < kRunningJobsMax;
     };
-    if (!table.ended.wait_for(lock, kSlotTimeout, has_slot)) {
+    if (!job_table.ended.wait_for(lock, kSlotTimeout, has_slot)) {
       return fail(kTooManyRequests,
-                  table.threads.count(tenant) < kRunningJobsPerProject
+                  job_table.threads.count(tenant) < kRunningJobsPerProject
                       ? "the server is running too many diffs and other jobs"
                       : fmt::format("the project is running {} diffs and other jobs, which is the limit",
                                     kRunningJobsPerProject),
                   "Try again when one of them has ended.");
     }
-    table.threads.insert(tenant);
+    job_table.threads.insert(tenant);
   }
-  const auto release_slot = [&table, tenant] {
-    const MutexLock lock(table.mutex);
-    table.threads.erase(table.threads.find(tenant));
-    table.ended.notify_all();
+  const auto release_slot = [tenant] {
+    const MutexLock lock(job_table.mutex);
+    job_table.threads.erase(job_table.threads.find(tenant));
+    job_table.ended.notify_all();
   };
   Result<std::unique_ptr<Job>> registered = register_job(engine, record, nullptr);
   if (!registered) {
@@ -302,13 +270,12 @@ Result<JobRecord> find_job(const TenantId& tenant, const std::string& id, Timeou
     return fail(kObjectNotFound, "the job was not found", "Results are deleted after a day.");
   };
   {
-    JobTable& table = job_table();
-    MutexLock lock(table.mutex);
-    table.ended.wait_for(lock, wait, [&]() REQUIRES(table.mutex) {
-      const JobEntry* entry = table.find(tenant, id);
+    MutexLock lock(job_table.mutex);
+    job_table.ended.wait_for(lock, wait, [&]() REQUIRES(job_table.mutex) {
+      const JobEntry* entry = job_table.find(tenant, id);
       return entry == nullptr || entry->running == nullptr;
     });
-    const JobEntry* entry = table.find(tenant, id);
+    const JobEntry* entry = job_table.find(tenant, id);
     if (entry == nullptr) return not_found();
     if (entry->record) return *entry->record;
   }
@@ -318,36 +285,32 @@ Result<JobRecord> find_job(const TenantId& tenant, const std::string& id, Timeou
 }
 
 fs::path job_dir(const TenantId& tenant, const std::string& id) {
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  return table.dir / to_string(tenant) / id / "files";
+  const MutexLock lock(job_table.mutex);
+  return job_table.dir / to_string(tenant) / id / "files";
 }
 
 void cancel_job(const TenantId& tenant, const std::string& id) {
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  if (const JobEntry* entry = table.find(tenant, id); entry && entry->running) entry->running->cancel();
+  const MutexLock lock(job_table.mutex);
+  if (const JobEntry* entry = job_table.find(tenant, id); entry && entry->running) entry->running->cancel();
 }
 
 void keep_job(const TenantId& tenant, const std::string& id) {
-  const control::NamedLock named_lock("keep job " + id, Timeout(0));  // If it is held, another caller does the work.
   Result<JobRecord> record = find_job(tenant, id);
-  if (!named_lock || !record || record->status == JobStatus::kRunning) return;
+  if (!record || record->status == JobStatus::kRunning) return;
+  if (record->expires_at >= state::unix_millis() + kJobRetentionMs / 2) return;
   record->expires_at = state::unix_millis() + kJobRetentionMs;
   (void)write_record(job_dir(tenant, id).parent_path(), *record);
-  JobTable& table = job_table();
-  const MutexLock lock(table.mutex);
-  if (JobEntry* entry = table.find(tenant, id)) entry->expires_at = record->expires_at;
+  const MutexLock lock(job_table.mutex);
+  if (JobEntry* entry = job_table.find(tenant, id)) entry->expires_at = record->expires_at;
 }
 
 void delete_job(const TenantId& tenant, const std::string& id) {
   std::vector<std::string> derived;
   {
-    JobTable& table = job_table();
-    const MutexLock lock(table.mutex);
-    if (const JobEntry* entry = table.find(tenant, id); entry == nullptr || entry->running) return;
-    table.projects[tenant].erase(id);
-    for (const auto& [other, entry] : table.projects[tenant]) {
+    const MutexLock lock(job_table.mutex);
+    if (const JobEntry* entry = job_table.find(tenant, id); entry == nullptr || entry->running) return;
+    job_table.projects[tenant].erase(id);
+    for (const auto& [other, entry] : job_table.projects[tenant]) {
       if (other.starts_with(id + ".")) derived.push_back(other);
     }
   }
@@ -364,13 +327,12 @@ void delete_job(const TenantId& tenant, const std::string& id) {
 void remove_old_jobs(const state::Cluster& cluster, state::UnixMillis now) {
   std::vector<std::pair<TenantId, std::string>> old;
   {
-    JobTable& table = job_table();
-    const MutexLock lock(table.mutex);
-    std::erase_if(table.projects, [&](const auto& project) REQUIRES(table.mutex) {
-      if (project.second.empty()) ::rmdir((table.dir / to_string(project.first)).c_str());
+    const MutexLock lock(job_table.mutex);
+    std::erase_if(job_table.projects, [&](const auto& project) REQUIRES(job_table.mutex) {
+      if (project.second.empty()) ::rmdir((job_table.dir / to_string(project.first)).c_str());
       return project.second.empty();
     });
-    for (const auto& [id, jobs] : table.projects) {
+    for (const auto& [id, jobs] : job_table.projects) {
       const state::TenantConfig* tenant = cluster.config.find_tenant(id);
       for (const auto& [job_id, entry] : jobs) {
         // A job that is newer than `now` may belong to a project that is newer than `cluster`.
@@ -382,6 +344,18 @@ void remove_old_jobs(const state::Cluster& cluster, state::UnixMillis now) {
   for (const auto& [tenant, id] : old) {
     cancel_job(tenant, id);
     delete_job(tenant, id);
+  }
+}
+
+Result<json> run_catching(Job& job, const Job::Work& work) {
+  try {
+    return work(job);
+  } catch (const Error& error) {
+    return fail(error);
+  } catch (const json::exception& error) {
+    return fail(ErrorCode::kInternal, fmt::format("a job received JSON of an unexpected form (error {})", error.id));
+  } catch (const std::exception& error) {
+    return fail(ErrorCode::kInternal, error.what());
   }
 }
 

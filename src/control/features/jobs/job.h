@@ -29,6 +29,7 @@ struct Progress {
   std::string phase, message;
   uint64_t done = 0, total = 0;  // In a unit that depends on the phase. `total` is 0 if it is unknown.
 };
+HELIUM_FIELDS(Progress, phase, message, done, total)
 
 BOOST_DEFINE_ENUM_CLASS(JobStatus, kRunning, kFinished, kFailed, kCanceled)
 
@@ -52,11 +53,12 @@ class Job {
   // An error with a public code (error_codes.h) is shown to the tenant. Other errors are logged.
   using Work = std::function<Result<json>(Job&)>;
 
-  Job(control::Engine& engine, const JobRecord& record, std::filesystem::path dir, Job* parent = nullptr);
+  Job(control::Engine& engine, const JobRecord& record, std::filesystem::path dir, Job* parent)
+      : engine_(engine), initial_(record), dir_(std::move(dir)), parent_(parent) {}
 
   control::Engine& engine() const { return engine_; }
-  const TenantId& tenant() const { return tenant_; }
-  const std::string& id() const { return id_; }
+  const TenantId& tenant() const { return initial_.tenant; }
+  const std::string& id() const { return initial_.id; }
   const std::filesystem::path& dir() const { return dir_; }
 
   void set_progress(const Progress& progress);
@@ -78,9 +80,7 @@ class Job {
 
  private:
   control::Engine& engine_;
-  const TenantId tenant_;
-  const std::string id_;
-  const int64_t key_id_;
+  const JobRecord initial_;  // The record as it was at the start.
   const std::filesystem::path dir_;
   Job* const parent_;
   std::atomic<bool> is_canceled_ = false, has_lost_branch_ = false;
@@ -100,7 +100,8 @@ Result<JobRecord> find_job(const TenantId& tenant, const std::string& id, Timeou
 std::filesystem::path job_dir(const TenantId& tenant, const std::string& id);
 // Asks a running job to stop, and returns at once. Does nothing if the job has ended or does not exist.
 void cancel_job(const TenantId& tenant, const std::string& id);
-// Keeps a job that has ended for kJobRetentionMs from now. Does nothing if the job is running or does not exist.
+// Keeps a job that has ended for at least half of kJobRetentionMs from now. Does nothing if the job is running or does
+// not exist. Only one thread may call it.
 void keep_job(const TenantId& tenant, const std::string& id);
 // Deletes a job that has ended, with its files. Does nothing if the job is running or does not exist. It also cancels
 // or deletes the jobs whose id is `id`, a dot and a suffix. Such a job derives a file from this job's result.
@@ -108,5 +109,9 @@ void delete_job(const TenantId& tenant, const std::string& id);
 // Cancels or deletes the jobs of deleted projects and those that have expired. `cluster` must have been loaded after
 // `now`. Call it periodically.
 void remove_old_jobs(const state::Cluster& cluster, state::UnixMillis now);
+
+// Calls `work`, and returns an exception as an error. The text of a JSON exception is dropped, because it may quote
+// data.
+Result<json> run_catching(Job& job, const Job::Work& work);
 
 }  // namespace helium::jobs

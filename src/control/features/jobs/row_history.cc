@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "control/core/computes/node_calls.h"
-#include "control/features/jobs/commits.h"
+#include "control/features/jobs/states.h"
 #include "control/features/jobs/program.h"
 #include "control/features/jobs/row_versions.h"
 #include "control/store/documents.h"

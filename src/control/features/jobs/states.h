@@ -34,4 +34,19 @@ std::optional<State> find_fork(const state::TenantConfig& tenant, const State& a
 // Returns the earlier state at `lsn` that `state` descends from, which may be on an ancestor. Does no I/O.
 State state_in_history(const state::TenantConfig& tenant, const State& state, Lsn lsn);
 
+struct Transaction {
+  uint64_t xid = 0;    // With its epoch, as pg_current_xact_id() returns it.
+  std::string status;  // "committed", "aborted", "in_progress", "too_old" or "unknown".
+  // The following are set only for "committed". The states have no lease.
+  State after{};               // The first state that shows the transaction.
+  State before{};              // The last state that does not.
+  std::string committed_at{};  // RFC 3339
+
+  bool is_committed() const { return status == "committed"; }
+};
+
+// Asks the pageserver where in the state's history a transaction has committed.
+// `xid` has 32 bits, as in the column xmin, or 64. A subtransaction has the commit of its top-level transaction.
+Result<Transaction> find_transaction(const state::Cluster& cluster, const State& state, uint64_t xid);
+
 }  // namespace helium::jobs

@@ -17,8 +17,8 @@
 #include <vector>
 
 #include "control/features/jobs/states.h"
-#include "control/features/merges/identities.h"
 #include "common/base/text/fields.h"
+#include <map>
 
 namespace helium::merges {
 
@@ -30,6 +30,17 @@ inline constexpr size_t kSnapshotsPerPair = 3, kRecordsPerPair = 100;
 // ancestor is left out, so equal states have equal lineages.
 using Lineage = std::vector<jobs::State>;
 Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state);
+
+// Maps the address of an object in one state to its address in another, or to an empty string if it is not there. An
+// object that is not listed has the same address in both. helium_diff defines the addresses (diff/schema/matching.h).
+//
+// After a fork, each branch gives its new tables and columns its own OIDs, also when a merge creates them. Each merge
+// therefore reports which objects it has paired, so that a later merge still recognizes one that was renamed.
+using Identities = std::map<std::string, std::string>;
+
+// `second` must start at the state at which `first` ends.
+Identities compose(const Identities& first, const Identities& second);
+Identities invert(const Identities& identities);
 
 struct MergeRecord {
   std::string request_id{};

@@ -24,8 +24,6 @@ json resolutions_input(const Choices& choices) {
   return list;
 }
 
-json text_or_null(const std::string& text) { return text.empty() ? json() : json(text); }
-
 json common_input(const char* job, const MergeRequest& request, const jobs::Connection& target) {
   const Plan& plan = *request.plan;
   return {{"job", job},
@@ -130,14 +128,14 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
                 {"rules", plan.rules},
                 {"planted_bug", choices.planted_bug},
                 {"resolutions", resolutions_input(choices)},
-                {"default_choice", text_or_null(choices.default_choice)}});
+                {"default_choice", choices.default_choice.empty() ? json() : json(choices.default_choice)}});
   if (mode == Mode::kRehearse) input["mode"] = "rehearse";
   if (mode == Mode::kCommit) {
     input.update({{"expected_diff_digest", request.diff_digest},
                   {"expected_effects_digest", request.effects_digest},
                   {"locks", request.result.value("locks", json::array())}});
+    input["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
   }
-  if (mode == Mode::kCommit) input["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
   if (choices.has_no_scripts) input["scripts"] = json::object();
   if (is_reviewed && !choices.default_choice.empty()) {
     const Result<std::filesystem::path> report =

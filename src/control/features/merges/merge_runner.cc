@@ -38,15 +38,11 @@ struct Runner {
   CondVar job_ended;
   std::map<std::string, Attempt> attempts GUARDED_BY(mutex);  // By the id of the request.
 };
-Runner& runner() {
-  static Runner* const instance = new Runner;  // Never destroyed, because the threads of jobs are not joined.
-  return *instance;
-}
+Runner& runner = *new Runner;  // Never destroyed, because the threads of jobs are not joined.
 
 bool has_running_job(const std::string& id) {
-  Runner& self = runner();
-  const MutexLock lock(self.mutex);
-  return self.attempts.contains(id) && !self.attempts.at(id).job_id.empty();
+  const MutexLock lock(runner.mutex);
+  return runner.attempts.contains(id) && !runner.attempts.at(id).job_id.empty();
 }
 
 // Returns the text for the tenant, and logs the error if that text does not explain it.
@@ -56,22 +52,16 @@ std::string report_job_error(const MergeRequest& request, const Error& error) {
   return control::public_text(error, request.id);
 }
 
-Status run_work(jobs::Job& job, const MergeRequest& request) {
-  try {
-    if (request.status == RequestStatus::kPreparing) return prepare_request(job, request);
-    return request.may_have_committed ? verify_request(job, request) : apply_request(job, request);
-  } catch (const json::exception& error) {  // The exception's text may quote the tenant's data.
-    return fail(ErrorCode::kInternal,
-                fmt::format("helium_diff returned JSON of an unexpected form (error {})", error.id));
-  } catch (const std::exception& error) {
-    return fail(ErrorCode::kInternal, error.what());
-  }
-}
-
 // Returns an error if the request still needs the same work.
 Status work_and_record(jobs::Job& job, const MergeRequest& request) {
-  const Status done = run_work(job, request);
-  if (done || request.may_have_committed) return done;
+  const Result<json> done = jobs::run_catching(job, [&](jobs::Job&) -> Result<json> {
+    HELIUM_TRY(request.status == RequestStatus::kPreparing ? prepare_request(job, request)
+               : request.may_have_committed                ? verify_request(job, request)
+                                                           : apply_request(job, request));
+    return json();
+  });
+  if (done) return {};
+  if (request.may_have_committed) return fail(done.error());
   const std::string error = report_job_error(request, done.error());
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   const Result<MergeRequest> recorded = change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
@@ -81,18 +71,17 @@ Status work_and_record(jobs::Job& job, const MergeRequest& request) {
 }
 
 void end_attempt(const MergeRequest& request, const Status& outcome) {
-  Runner& self = runner();
-  const MutexLock lock(self.mutex);
+  const MutexLock lock(runner.mutex);
   if (outcome) {
-    self.attempts.erase(request.id);
+    runner.attempts.erase(request.id);
   } else {
-    Attempt& attempt = self.attempts[request.id];
+    Attempt& attempt = runner.attempts[request.id];
     attempt.job_id.clear();
     attempt.not_before = RunnerClock::now() + kJobRetryBackoff.at(attempt.failures++);
     attempt.last_error = attempt.failures == 1 ? report_job_error(request, outcome.error())
                                                : control::public_text(outcome.error(), request.id);
   }
-  self.job_ended.notify_all();
+  runner.job_ended.notify_all();
 }
 
 Result<json> run_attempt(jobs::Job& job, const MergeRequest& request) {
@@ -109,8 +98,8 @@ Result<json> run_attempt(jobs::Job& job, const MergeRequest& request) {
 }
 
 // Returns true if the caller must start the job `job_id` for the request.
-bool claim_attempt(const MergeRequest& request, const std::string& job_id) REQUIRES(runner().mutex) {
-  std::map<std::string, Attempt>& attempts = runner().attempts;
+bool claim_attempt(const MergeRequest& request, const std::string& job_id) REQUIRES(runner.mutex) {
+  std::map<std::string, Attempt>& attempts = runner.attempts;
   Attempt& attempt = attempts[request.id];
   if (!attempt.job_id.empty()) {
     if (attempt.run != request.run || (request.wants_cancel && !attempt.is_verification))
@@ -126,13 +115,6 @@ bool claim_attempt(const MergeRequest& request, const std::string& job_id) REQUI
   attempt.job_id = job_id;
   attempt.is_verification = request.may_have_committed;
   return true;
-}
-
-void keep_files_of(const MergeRequest& request) {
-  for (const std::string& id : {request.plan ? request.plan->diff_id : "", request.report_job_id}) {
-    const Result<jobs::JobRecord> job = jobs::find_job(request.tenant, id);
-    if (job && job->expires_at < state::unix_millis() + jobs::kJobRetentionMs / 2) jobs::keep_job(request.tenant, id);
-  }
 }
 
 Status close_if_branch_is_gone(control::Engine& engine, state::Cluster& cluster, const MergeRequest& request) {
@@ -152,14 +134,13 @@ Status close_if_branch_is_gone(control::Engine& engine, state::Cluster& cluster,
 }  // namespace
 
 void advance_request(control::Engine& engine, const TenantId& tenant, const std::string& id) {
-  Runner& self = runner();
   const auto cluster = engine.borrow_cluster();
   if (!cluster) return;
   const std::string job_id = fmt::format("{}-{}", kMergeJobKind, hex(random_id_bytes()).substr(0, 20));
   Result<MergeRequest> request;
   {
     // The request is read under the mutex, so that it shows everything that the previous job has stored.
-    const MutexLock lock(runner().mutex);
+    const MutexLock lock(runner.mutex);
     request = load_request(**cluster, tenant, id);
     if (!request || !claim_attempt(*request, job_id)) return;
   }
@@ -167,8 +148,8 @@ void advance_request(control::Engine& engine, const TenantId& tenant, const std:
       jobs::start_job(engine, {.tenant = tenant, .kind = kMergeJobKind, .id = job_id},
                       [request = *request](jobs::Job& job) { return run_attempt(job, request); });
   if (started) return;
-  const MutexLock lock(self.mutex);
-  Attempt& attempt = self.attempts[id];
+  const MutexLock lock(runner.mutex);
+  Attempt& attempt = runner.attempts[id];
   attempt.job_id.clear();
   attempt.last_error = control::public_message(started.error());
   attempt.not_before = RunnerClock::now() + std::chrono::seconds(1);
@@ -176,21 +157,20 @@ void advance_request(control::Engine& engine, const TenantId& tenant, const std:
 
 Result<MergeRequest> await_request(const state::Cluster& cluster, const TenantId& tenant, const std::string& id,
                                    Timeout wait) {
-  Runner& self = runner();
   const RunnerClock::time_point deadline = RunnerClock::now() + wait;
   while (true) {
     HELIUM_ASSIGN(MergeRequest request, load_request(cluster, tenant, id));
     if (!request.needs_job() || RunnerClock::now() >= deadline) return request;
-    MutexLock lock(self.mutex);
+    MutexLock lock(runner.mutex);
     bool has_waited = false;
-    self.job_ended.wait_for(lock, kAwaitPollInterval, [&] { return std::exchange(has_waited, true); });
+    runner.job_ended.wait_for(lock, kAwaitPollInterval, [&] { return std::exchange(has_waited, true); });
   }
 }
 
 jobs::Progress request_progress(const MergeRequest& request) {
   Attempt attempt;
-  if (const MutexLock lock(runner().mutex); runner().attempts.contains(request.id))
-    attempt = runner().attempts.at(request.id);
+  if (const MutexLock lock(runner.mutex); runner.attempts.contains(request.id))
+    attempt = runner.attempts.at(request.id);
   const Result<jobs::JobRecord> job = jobs::find_job(request.tenant, attempt.job_id);
   if (job && !job->progress.phase.empty()) return job->progress;
   return {"wait", attempt.last_error.empty() ? "starting" : "waiting, because " + attempt.last_error};
@@ -201,7 +181,7 @@ void start_waiting_jobs(control::Engine& engine) {
   if (!cluster) return;
   // start_job() waits for a free slot, so a project that has none gets only one try.
   std::set<TenantId> full;
-  for (const auto& [tenant, id] : requests_needing_jobs(**cluster).value_or(std::vector<RequestKey>())) {
+  for (const auto& [tenant, id] : requests_with_label(**cluster, kNeedsJobLabel)) {
     if (full.contains(tenant)) continue;
     const RunnerClock::time_point begin = RunnerClock::now();
     advance_request(engine, tenant, id);
@@ -218,10 +198,11 @@ void clean_up_merge_requests(control::Engine& engine, state::TenantFilter& tenan
   if (!borrowed) return;
   state::Cluster& cluster = **borrowed;
   // The next call repeats whatever fails here.
-  for (const auto& [tenant, id] : open_requests(cluster).value_or(std::vector<RequestKey>())) {
+  for (const auto& [tenant, id] : requests_with_label(cluster, kOpenLabel)) {
     const Result<MergeRequest> request = load_request(cluster, tenant, id);
     if (!request) continue;
-    keep_files_of(*request);
+    if (request->plan) jobs::keep_job(tenant, request->plan->diff_id);
+    jobs::keep_job(tenant, request->report_job_id);
     (void)close_if_branch_is_gone(engine, cluster, *request);
   }
   if (!cluster.refresh()) return;  // A failed change may have left tenants modified.

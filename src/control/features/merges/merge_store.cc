@@ -11,8 +11,6 @@ namespace {
 constexpr const char* kRequestKind = "merge_request";
 constexpr const char* kRecordKind = "merge_record";
 constexpr const char* kRulesKind = "merge_rules";
-constexpr const char* kNeedsJobLabel = "needs_job";
-constexpr const char* kOpenLabel = "open";
 constexpr size_t kClosedRequestBytesMax = 64 << 10;
 
 std::string project_label(const TenantId& tenant, bool is_open) {
@@ -68,19 +66,6 @@ Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   if (request.needs_job()) labels.emplace_back(kNeedsJobLabel);
   cluster.stage({kRequestKind, request.id, to_string(request.tenant), std::move(body), 0, std::move(labels)});
   return {};
-}
-
-void stage_merge_record(state::Cluster& cluster, MergeRecord record, const TenantId& tenant) {
-  cluster.stage({kRecordKind, record.request_id, to_string(tenant), json_text(record)});
-}
-
-Result<std::vector<RequestKey>> requests_with_label(const state::Cluster& cluster, const char* label) {
-  HELIUM_ASSIGN(const std::vector<state::Document> documents,
-                cluster.state().records().select({.kind = kRequestKind, .label = label}));
-  std::vector<RequestKey> keys;
-  for (auto each = documents.rbegin(); each != documents.rend(); ++each)
-    keys.emplace_back(parse_tenant_id(each->owner).value_or(TenantId()), each->id);
-  return keys;
 }
 
 }  // namespace
@@ -144,7 +129,7 @@ Result<MergeRequest> change_request(state::Cluster& cluster, TenantId tenant, co
         request.status == RequestStatus::kMerged && old_status != request.status && request.kind == RequestKind::kMerge;
     const MergeRecord record = is_new_merge ? record_of(request) : MergeRecord();
     HELIUM_TRY(stage_request(cluster, request));
-    if (is_new_merge) stage_merge_record(cluster, record, tenant);
+    if (is_new_merge) cluster.stage({kRecordKind, id, to_string(tenant), json_text(record)});
     if (request.is_approved() && !was_approved) stage_request_event(cluster, request, "approved");
     if (request.status == old_status || request.needs_job()) return {};
     stage_request_event(cluster, request, enum_name(request.status));
@@ -169,12 +154,13 @@ Result<std::vector<ListedRequest>> list_requests(const state::Cluster& cluster, 
   return requests;
 }
 
-Result<std::vector<RequestKey>> requests_needing_jobs(const state::Cluster& cluster) {
-  return requests_with_label(cluster, kNeedsJobLabel);
-}
-
-Result<std::vector<RequestKey>> open_requests(const state::Cluster& cluster) {
-  return requests_with_label(cluster, kOpenLabel);
+std::vector<std::pair<TenantId, std::string>> requests_with_label(const state::Cluster& cluster, const char* label) {
+  const auto documents = cluster.state().records().select({.kind = kRequestKind, .label = label});
+  if (!documents) return {};
+  std::vector<std::pair<TenantId, std::string>> keys;
+  for (auto each = documents->rbegin(); each != documents->rend(); ++each)
+    keys.emplace_back(parse_tenant_id(each->owner).value_or(TenantId()), each->id);
+  return keys;
 }
 
 Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluster, const TenantId& tenant) {

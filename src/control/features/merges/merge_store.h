@@ -36,10 +36,10 @@ struct ListedRequest {
 Result<std::vector<ListedRequest>> list_requests(const state::Cluster& cluster, const TenantId& tenant, bool only_open,
                                                  int64_t limit = -1,
                                                  int64_t below = std::numeric_limits<int64_t>::max());
-// These functions return the project and the id of requests of all projects.
-using RequestKey = std::pair<TenantId, std::string>;
-Result<std::vector<RequestKey>> requests_needing_jobs(const state::Cluster& cluster);
-Result<std::vector<RequestKey>> open_requests(const state::Cluster& cluster);
+// Returns the project and the id of the requests of all projects that have one of these labels, oldest first. Returns
+// nothing if they cannot be read.
+inline constexpr const char *kNeedsJobLabel = "needs_job", *kOpenLabel = "open";
+std::vector<std::pair<TenantId, std::string>> requests_with_label(const state::Cluster& cluster, const char* label);
 
 Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluster, const TenantId& tenant);
 Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids);

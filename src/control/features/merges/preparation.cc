@@ -6,7 +6,7 @@
 
 #include "common/base/failpoint.h"
 #include "control/core/branch_rules.h"
-#include "control/features/jobs/commits.h"
+#include "control/features/jobs/states.h"
 #include "control/features/jobs/diffs.h"
 #include "control/features/merges/base_lookup.h"
 #include "control/features/merges/hidden_timelines.h"
@@ -65,13 +65,6 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   return {};
 }
 
-Status plan_table_restore(state::Cluster& cluster, const MergeRequest& request, Plan& plan) {
-  HELIUM_ASSIGN(plan.source, jobs::resolve_state(cluster, request.tenant, request.target_branch_id,
-                                                 {request.lsn, request.timestamp}));
-  HELIUM_ASSIGN(plan.base, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
-  return {};
-}
-
 Error explain_uncommitted(const jobs::Transaction& transaction, uint64_t xid, const std::string& branch_name) {
   const std::string& status = transaction.status;
   const std::string reason = status == "aborted"       ? "was rolled back"
@@ -112,7 +105,9 @@ Result<Plan> choose_states(jobs::Job& job, state::Cluster& cluster, const MergeR
   if (request.kind == RequestKind::kMerge) {
     HELIUM_TRY(plan_merge(job, cluster, request, target.connection, plan));
   } else if (request.kind == RequestKind::kRestoreTable) {
-    HELIUM_TRY(plan_table_restore(cluster, request, plan));
+    const clients::PointInTime moment{request.lsn, request.timestamp};
+    HELIUM_ASSIGN(plan.source, jobs::resolve_state(cluster, request.tenant, request.target_branch_id, moment));
+    HELIUM_ASSIGN(plan.base, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
   } else {
     HELIUM_ASSIGN(const uint64_t xid, request.kind == RequestKind::kRevertMerge
                                           ? transaction_of_merge(job, request, target.connection)
