@@ -2,12 +2,13 @@
 #pragma once
 
 #include "cli/projects/project_commands.h"
+#include "cli/changes/diff_text.h"
 
 namespace helium::cli {
 
 void add_diff_commands(CommandLine& line);
 
 // Prints a finished diff: its schema changes, up to `rows_per_table` rows of each table, and its summary.
-Status print_diff(const ProjectClient& project, const nlohmann::json& diff, uint64_t rows_per_table);
+Status print_diff(const ProjectClient& project, const json& diff, uint64_t rows_per_table);
 
 }  // namespace helium::cli

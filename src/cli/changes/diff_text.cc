@@ -9,11 +9,10 @@
 #include "cli/colour.h"
 #include "cli/remote/api_client.h"
 #include "common/base/text/utf8_prefix.h"
+#include <boost/algorithm/string/join.hpp>
 
 namespace helium::cli {
 namespace {
-
-using Json = nlohmann::json;
 
 constexpr size_t kValueBytesShown = 120, kContextBytesShown = 20;
 constexpr size_t kMarkdownBytesMax = 60'000;  // GitHub accepts comments of up to 65,536 characters.
@@ -40,8 +39,6 @@ bool is_unsafe_above_c0(uint32_t code) {
          (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
 }
 
-std::string safe_field(const Json& object, const char* name) { return terminal_text(field_text(object, name)); }
-
 std::string count_of(uint64_t count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }
@@ -57,7 +54,7 @@ std::vector<std::string> lines_of(const std::string& text) {
   return lines;
 }
 
-char sign_of(const Json& change) { return change == "added" ? '+' : change == "removed" ? '-' : '~'; }
+char sign_of(const json& change) { return change == "added" ? '+' : change == "removed" ? '-' : '~'; }
 
 std::string painted_by_sign(const std::string& line) {
   if (line.starts_with('+')) return paint(Colour::kGreen, line);
@@ -66,7 +63,7 @@ std::string painted_by_sign(const std::string& line) {
 }
 
 // Lines that both definitions begin or end with are shown only next to the lines that differ.
-std::vector<std::string> schema_change_lines(const Json& change) {
+std::vector<std::string> schema_change_lines(const json& change) {
   constexpr size_t kContextLines = 2;
   std::string title =
       fmt::format("{} {} {}", sign_of(change.at("change")), safe_field(change, "kind"), safe_field(change, "name"));
@@ -88,28 +85,13 @@ std::vector<std::string> schema_change_lines(const Json& change) {
   return lines;
 }
 
-std::string joined(const std::vector<std::string>& parts, std::string_view separator) {
-  std::string text;
-  for (size_t i = 0; i < parts.size(); ++i) text.append(i == 0 ? "" : separator).append(parts[i]);
-  return text;
-}
-
-std::string format_state(const Json& state) {
+std::string format_state(const json& state) {
   if (state.value("is_merge_base", false)) return "the merge base@" + safe_field(state, "lsn");
   return safe_field(state, "branch_name") + "@" + safe_field(state, state.contains("timestamp") ? "timestamp" : "lsn");
 }
 
-std::string format_assignments(const Json& names, const Json& values) {
-  std::vector<std::string> parts;
-  for (const Json& each : names) {
-    const std::string name = (each.is_object() ? each.at("name") : each).get<std::string>();
-    if (values.contains(name)) parts.push_back(terminal_text(name) + "=" + format_value(values[name]));
-  }
-  return joined(parts, ", ");
-}
-
 // Leaves out a long beginning that both values share, so that the difference is visible.
-std::string format_change(const std::string& column, Json before, Json after) {
+std::string format_change(const std::string& column, json before, json after) {
   if (before.is_string() && after.is_string()) {
     const std::string old_text = before.get<std::string>(), new_text = after.get<std::string>();
     const auto common = static_cast<size_t>(std::ranges::mismatch(old_text, new_text).in1 - old_text.begin());
@@ -123,31 +105,31 @@ std::string format_change(const std::string& column, Json before, Json after) {
                      paint(Colour::kGreen, format_value(after)));
 }
 
-std::vector<std::string> table_lines(const Json& diff) {
+std::vector<std::string> table_lines(const json& diff) {
   size_t width = 0;
-  for (const Json& table : diff.at("tables")) width = std::max(width, safe_field(table, "name").size());
+  for (const json& table : diff.at("tables")) width = std::max(width, safe_field(table, "name").size());
   std::vector<std::string> lines;
-  for (const Json& table : diff.at("tables")) {
+  for (const json& table : diff.at("tables")) {
     std::vector<std::string> counts;
     for (const std::string change : {"added", "changed", "removed"}) {
       if (const auto count = table.at("rows_" + change).get<uint64_t>())
         counts.push_back(fmt::format("{} {}", count, change));
     }
-    lines.push_back(fmt::format("  {:{}}  {}", safe_field(table, "name"), width, joined(counts, ", ")));
+    lines.push_back(fmt::format("  {:{}}  {}", safe_field(table, "name"), width, boost::join(counts, ", ")));
   }
   return lines;
 }
 
-std::vector<std::string> not_compared_lines(const Json& diff) {
+std::vector<std::string> not_compared_lines(const json& diff) {
   std::vector<std::string> lines;
-  for (const Json& each : diff.at("not_compared")) {
+  for (const json& each : diff.at("not_compared")) {
     const std::string name = safe_field(each, "name");
     lines.push_back(fmt::format("Not compared: {}{}", name.empty() ? "" : name + ": ", safe_field(each, "reason")));
   }
   return lines;
 }
 
-std::string totals_line(const Json& diff) {
+std::string totals_line(const json& diff) {
   const auto count = [&](const char* name) { return diff.at("summary").at(name).get<uint64_t>(); };
   const bool is_schema_only = diff.value("schema_only", false);
   if (!has_differences(diff)) return is_schema_only ? "No schema changes." : "No differences.";
@@ -182,8 +164,8 @@ std::string shortened(std::string_view text, size_t bytes_max) {
   return std::string(utf8_prefix(text, bytes_max)) + (text.size() > bytes_max ? "..." : "");
 }
 
-std::string terminal_json(const Json& value, int indent) {
-  const std::string dumped = value.dump(indent, ' ', false, Json::error_handler_t::replace);
+std::string terminal_json(const json& value, int indent) {
+  const std::string dumped = value.dump(indent, ' ', false, json::error_handler_t::replace);
   std::string safe;
   for (std::string_view rest = dumped; !rest.empty();) {
     const auto [length, code] = first_character(rest);
@@ -196,7 +178,7 @@ std::string terminal_json(const Json& value, int indent) {
   return safe;
 }
 
-std::string format_value(const Json& value) {
+std::string format_value(const json& value) {
   if (value.is_null()) return "NULL";
   const std::string text = shortened(value.get<std::string>(), kValueBytesShown);
   if (!text.empty() && text.find_first_not_of("-.0123456789", 0) == text.npos) return text;
@@ -205,34 +187,34 @@ std::string format_value(const Json& value) {
   return "'" + terminal_text(quoted) + "'";
 }
 
-std::string format_heading(const Json& diff) {
+std::string format_heading(const json& diff) {
   return fmt::format("From {} to {}, database {}", format_state(diff.at("from")), format_state(diff.at("to")),
                      safe_field(diff, "database_name"));
 }
 
-bool has_differences(const Json& diff) {
+bool has_differences(const json& diff) {
   return !diff.at("schema_changes").empty() || !diff.at("tables").empty() || !diff.at("sequences").empty();
 }
 
-std::string format_summary(const Json& diff) {
+std::string format_summary(const json& diff) {
   std::vector<std::string> lines = table_lines(diff);
   for (const std::string& line : not_compared_lines(diff)) lines.push_back(paint(Colour::kFaint, line));
   lines.push_back(totals_line(diff));
-  return joined(lines, "\n");
+  return boost::join(lines, "\n");
 }
 
-std::string format_schema_change(const Json& change) {
+std::string format_schema_change(const json& change) {
   std::vector<std::string> lines = schema_change_lines(change);
   for (std::string& line : lines) line = painted_by_sign(line);
-  return joined(lines, "\n");
+  return boost::join(lines, "\n");
 }
 
-std::string format_sequence(const Json& sequence) {
+std::string format_sequence(const json& sequence) {
   return fmt::format("{} sequence {}", paint(Colour::kYellow, "~"),
                      format_change(field_text(sequence, "name"), sequence.at("old_value"), sequence.at("new_value")));
 }
 
-std::string format_row(const Json& table, const Json& row) {
+std::string format_row(const json& table, const json& row) {
   const char sign = sign_of(row.at("change"));
   if (sign != '~') {
     const auto count = row.at("count").get<uint64_t>();
@@ -241,18 +223,18 @@ std::string format_row(const Json& table, const Json& row) {
                                        count == 1 ? "" : fmt::format(" ({} times)", count)));
   }
   std::vector<std::string> changes;
-  for (const Json& each : row.at("changed_columns")) {
+  for (const json& each : row.at("changed_columns")) {
     const std::string name = each.get<std::string>();
     changes.push_back(format_change(name, row.at("old").at(name), row.at("new").at(name)));
   }
-  return painted_by_sign("~ " + format_assignments(table.at("key"), row.at("new"))) + "  " + joined(changes, ", ");
+  return painted_by_sign("~ " + format_assignments(table.at("key"), row.at("new"))) + "  " + boost::join(changes, ", ");
 }
 
 // Every name is inside the code block. Each of its lines begins with a sign, a word or four spaces, or with two spaces
 // and a table's name, which is quoted if it has a backtick. So no line can end the block.
-std::string format_markdown(const Json& diff) {
+std::string format_markdown(const json& diff) {
   std::vector<std::string> lines{format_heading(diff)};
-  for (const Json& change : diff.at("schema_changes")) {
+  for (const json& change : diff.at("schema_changes")) {
     lines.emplace_back();
     for (const std::string& line : schema_change_lines(change)) lines.push_back(line);
   }
@@ -260,33 +242,33 @@ std::string format_markdown(const Json& diff) {
     if (!section.empty()) lines.emplace_back();
     lines.insert(lines.end(), section.begin(), section.end());
   }
-  const std::string block = joined(lines, "\n");
+  const std::string block = boost::join(lines, "\n");
   return fmt::format(
       "**{}**\n\n```diff\n{}\n```{}", totals_line(diff), shortened(block, kMarkdownBytesMax),
       block.size() > kMarkdownBytesMax ? "\n\nThe rest is left out. `helium diff` shows all of it." : "");
 }
 
-std::string format_row_history(const Json& history) {
-  const Json& versions = history.at("versions");
+std::string format_row_history(const json& history) {
+  const json& versions = history.at("versions");
   std::vector<std::string> lines;
   for (size_t i = 0; i < versions.size(); ++i) {
-    const Json& version = versions[i];
+    const json& version = versions[i];
     std::string title =
         version.at("lsn").is_null() ? "Before the retained history" : safe_field(version, "committed_at");
     if (!version.at("xid").is_null()) title += "  transaction " + safe_field(version, "xid");
     if (!version.at("lsn").is_null()) title += (title.empty() ? "LSN " : "  LSN ") + safe_field(version, "lsn");
     lines.push_back(paint(Colour::kFaint, title));
-    const Json older = i + 1 < versions.size() ? versions[i + 1].at("values") : Json();
+    const json older = i + 1 < versions.size() ? versions[i + 1].at("values") : json();
     if (version.at("change") == "removed") {
       lines.push_back(painted_by_sign("- the row was deleted"));
     } else if (version.at("change") == "changed" && older.is_object()) {
       std::vector<std::string> changes;
-      for (const Json& each : version.at("changed_columns")) {
+      for (const json& each : version.at("changed_columns")) {
         const std::string name = each.get<std::string>();
-        changes.push_back(format_change(name, older.value(name, Json()), version.at("values").at(name)));
+        changes.push_back(format_change(name, older.value(name, json()), version.at("values").at(name)));
       }
       lines.push_back(painted_by_sign("~ ") +
-                      (changes.empty() ? "a column that was dropped since" : joined(changes, ", ")));
+                      (changes.empty() ? "a column that was dropped since" : boost::join(changes, ", ")));
     } else {
       const char sign = version.at("change") == "unknown" ? ' ' : sign_of(version.at("change"));
       lines.push_back(
@@ -301,7 +283,18 @@ std::string format_row_history(const Json& history) {
     lines.push_back("There may be older versions. Raise --limit, or start earlier with --branch BRANCH@TIME.");
   else if (end == "retention")
     lines.push_back("Older history has expired, or you may not read it.");
-  return joined(lines, "\n");
+  return boost::join(lines, "\n");
+}
+
+std::string safe_field(const json& object, const char* name) { return terminal_text(field_text(object, name)); }
+
+std::string format_assignments(const json& names, const json& values) {
+  std::vector<std::string> parts;
+  for (const json& each : names) {
+    const std::string name = (each.is_object() ? each.at("name") : each).get<std::string>();
+    if (values.contains(name)) parts.push_back(terminal_text(name) + "=" + format_value(values[name]));
+  }
+  return boost::join(parts, ", ");
 }
 
 }  // namespace helium::cli

@@ -7,7 +7,6 @@
 #include <thread>
 #include <utility>
 
-#include "cli/changes/diff_text.h"
 #include "common/base/output.h"
 
 namespace helium::cli {
@@ -43,8 +42,8 @@ class ProgressLine {
  public:
   ~ProgressLine() { clear(); }
 
-  void show(const nlohmann::json& progress) {
-    std::string text = terminal_text(field_text(progress, "message"));
+  void show(const json& progress) {
+    std::string text = safe_field(progress, "message");
     if (text.empty() || PollClock::now() < next_) return;
     if (const std::string total = field_text(progress, "total"); !total.empty() && total != "0")
       text += terminal_text(fmt::format(" ({} of {})", field_text(progress, "done"), total));
@@ -66,10 +65,14 @@ class ProgressLine {
   std::string shown_;
 };
 
-Result<nlohmann::json> poll_job(const ApiClient& api, nlohmann::json object, const JobPolling& polling) {
+bool has_running_status(const json& object) {
+  return object.at("status") == "running" || object.at("status") == "preparing" || object.at("status") == "merging";
+}
+
+Result<json> poll_job(const ApiClient& api, json object, const JobPolling& polling) {
   constexpr Timeout kPollInterval{50};  // This matters only for a route that does not support "wait".
   ProgressLine line;
-  while (polling.is_running(object)) {
+  while (has_running_status(object)) {
     if (was_interrupted.exchange(false)) {
       line.clear();
       print_progress("Canceling ...");
@@ -77,9 +80,9 @@ Result<nlohmann::json> poll_job(const ApiClient& api, nlohmann::json object, con
     }
     if (object.contains("progress")) line.show(object["progress"]);
     const PollClock::time_point start = PollClock::now();
-    HELIUM_ASSIGN(const nlohmann::json response, api.get(polling.path + "?wait=0.5"));
+    HELIUM_ASSIGN(const json response, api.get(polling.path + "?wait=0.5"));
     object = response.at(polling.field);
-    if (polling.is_running(object)) std::this_thread::sleep_until(start + kPollInterval);
+    if (has_running_status(object)) std::this_thread::sleep_until(start + kPollInterval);
   }
   if (polling.cancels_after_end && was_interrupted.exchange(false)) HELIUM_TRY(polling.cancel());
   if (was_interrupted.exchange(false)) print_progress("The work ended before it could be canceled.");
@@ -88,30 +91,27 @@ Result<nlohmann::json> poll_job(const ApiClient& api, nlohmann::json object, con
 
 }  // namespace
 
-Result<nlohmann::json> wait_for_job(const ApiClient& api, nlohmann::json object, const JobPolling& polling) {
+Result<json> wait_for_job(const ApiClient& api, json object, const JobPolling& polling) {
   const InterruptGuard guard;
   return poll_job(api, std::move(object), polling);
 }
 
-Result<nlohmann::json> run_job(const ApiClient& api, const std::string& collection_path, const std::string& field,
-                               const nlohmann::json& body) {
+Result<json> run_job(const ApiClient& api, const std::string& collection_path, const std::string& field,
+                     const json& body) {
   const InterruptGuard guard;
-  HELIUM_ASSIGN(const nlohmann::json created, api.request("POST", collection_path, body));
+  HELIUM_ASSIGN(const json created, api.request("POST", collection_path, body));
   const std::string path = collection_path + "/" + field_text(created.at(field), "id");
   bool has_canceled = false;
-  Result<nlohmann::json> ended = poll_job(api, created.at(field),
-                                          {.path = path,
-                                           .field = field,
-                                           .is_running = [](const auto& job) { return job.at("status") == "running"; },
-                                           .cancel = [&]() -> Status {
-                                             has_canceled = true;
-                                             HELIUM_TRY(api.request("DELETE", path));
-                                             return {};
-                                           }});
+  const auto cancel = [&]() -> Status {
+    has_canceled = true;
+    HELIUM_TRY(api.request("DELETE", path));
+    return {};
+  };
+  Result<json> ended = poll_job(api, created.at(field), {path, field, cancel});
   if (has_canceled || (ended && ended->at("status") == "canceled"))
     return fail(ErrorCode::kCanceled, "the command was canceled");
   if (!ended || ended->at("status") == "finished") return ended;
-  return fail(ErrorCode::kInvalid, terminal_text(field_text(ended->at("error"), "message")));
+  return fail(ErrorCode::kInvalid, safe_field(ended->at("error"), "message"));
 }
 
 }  // namespace helium::cli

@@ -4,23 +4,23 @@
 #include <functional>
 
 #include "cli/remote/api_client.h"
+#include "cli/changes/diff_text.h"
 
 namespace helium::cli {
 
 struct JobPolling {
   std::string path;   // GET returns the object. The query parameter "wait" is added.
   std::string field;  // The field of the response that has the object, such as "diff".
-  std::function<bool(const nlohmann::json&)> is_running;
   std::function<Status()> cancel;
   bool cancels_after_end = false;  // Calls `cancel` even if the work has just ended, because more work would follow.
 };
 
-// Polls until `is_running` is false for the object, and returns it. The first SIGINT or SIGTERM calls `cancel` and goes
+// Polls until the work has ended, and returns the object. The first SIGINT or SIGTERM calls `cancel` and goes
 // on waiting, because the work may still succeed. The second one ends the process.
-Result<nlohmann::json> wait_for_job(const ApiClient& api, nlohmann::json object, const JobPolling& polling);
+Result<json> wait_for_job(const ApiClient& api, json object, const JobPolling& polling);
 
 // Sends POST `collection_path`, and waits for the diff or row history that it creates. Fails unless that finishes.
-Result<nlohmann::json> run_job(const ApiClient& api, const std::string& collection_path, const std::string& field,
-                               const nlohmann::json& body);
+Result<json> run_job(const ApiClient& api, const std::string& collection_path, const std::string& field,
+                     const json& body);
 
 }  // namespace helium::cli

@@ -6,16 +6,17 @@
 #include <vector>
 
 #include "cli/projects/lookup.h"
+#include "cli/changes/diff_text.h"
 
 namespace helium::cli {
 
 class MergeClient {
  public:
   // `project` must outlive the client.
-  static Result<MergeClient> create(const ProjectClient& project, const nlohmann::json& body);
+  static Result<MergeClient> create(const ProjectClient& project, const json& body);
   static Result<MergeClient> open(const ProjectClient& project, const std::string& id);
 
-  const nlohmann::json& request() const { return request_; }
+  const json& request() const { return request_; }
   std::string id() const { return field_text(request_, "id"); }
   std::string status() const { return field_text(request_, "status"); }
   bool needs_approval() const;
@@ -25,7 +26,7 @@ class MergeClient {
   // These functions send one request, and then wait while the status is preparing or merging. Ctrl-C cancels that
   // work, and makes them fail with kCanceled unless the merge has committed.
   Status wait();
-  Status patch(const nlohmann::json& body);
+  Status patch(const json& body);
   // `action` is "update", "approve", "merge", "cancel" or "close". It is sent with the revision that the client has.
   Status send(const std::string& action);
 
@@ -47,14 +48,18 @@ class MergeClient {
   Error explain_status() const;
 
  private:
-  MergeClient(const ProjectClient& project, nlohmann::json request) : project_(project), request_(std::move(request)) {}
+  MergeClient(const ProjectClient& project, json request) : project_(project), request_(std::move(request)) {}
   std::string path() const { return project_.path + "/merge_requests/" + id(); }
   // Calls `visit` for each conflict until it returns false.
-  Status for_each_conflict(bool only_unresolved, const std::function<Result<bool>(const nlohmann::json&)>& visit) const;
+  Status for_each_conflict(bool only_unresolved, const std::function<Result<bool>(const json&)>& visit) const;
 
   const ProjectClient& project_;
-  nlohmann::json request_;
+  json request_;
   int64_t own_edits_ = 0;
 };
+
+inline Error merge_canceled() {
+  return {.code = ErrorCode::kCanceled, .message = "the command was canceled, and nothing was changed"};
+}
 
 }  // namespace helium::cli

@@ -2,7 +2,6 @@
 
 #include "cli/changes/diff_text.h"
 #include "cli/changes/merge_client.h"
-#include "cli/changes/merge_rule_commands.h"
 #include "cli/changes/merge_text.h"
 #include "cli/changes/state_argument.h"
 #include "common/base/output.h"
@@ -24,7 +23,7 @@ struct MergeArguments {
 } merge_arguments;
 
 // Adds the kind of merge, the accepted risks and the default choice to the body of a request.
-Status add_merge_choices(nlohmann::json& body) {
+Status add_merge_choices(json& body) {
   const MergeArguments& arguments = merge_arguments;
   if (!arguments.on_conflict.empty()) body["resolve_all"] = arguments.on_conflict;
   for (std::string risk : arguments.accepted) {
@@ -48,14 +47,14 @@ Status print_merge_outcome(const MergeClient& client, const std::string& text) {
 }
 
 // Takes a request that is ready or merged.
-bool is_undo_without_effect(const nlohmann::json& request) {
+bool is_undo_without_effect(const json& request) {
   if (request.at("kind") == "merge") return false;
-  const nlohmann::json &result = request.at("result"), &totals = result.at("totals"), &scripts = request.at("scripts");
+  const json &result = request.at("result"), &totals = result.at("totals"), &scripts = request.at("scripts");
   if (field_text(result, "outcome") == "already_merged") return false;  // Such a result has no counts.
   return totals.at("inserted") == 0 && totals.at("updated") == 0 && totals.at("deleted") == 0 &&
          !request.contains("migration") && field_text(scripts, "before").empty() &&
-         field_text(scripts, "after").empty() && result.value("enum_values", nlohmann::json()).empty() &&
-         result.value("sequences", nlohmann::json()).empty();
+         field_text(scripts, "after").empty() && result.value("enum_values", json()).empty() &&
+         result.value("sequences", json()).empty();
 }
 
 Status report_nothing_to_undo(const MergeClient& client) {
@@ -63,14 +62,13 @@ Status report_nothing_to_undo(const MergeClient& client) {
 }
 
 Status report_merge(const MergeClient& client) {
-  const nlohmann::json& request = client.request();
+  const json& request = client.request();
   if (client.status() != "merged") return fail(client.explain_status());
   if (is_undo_without_effect(request)) return report_nothing_to_undo(client);
-  const std::string target = terminal_text(field_text(request, "target_branch_name"));
-  const std::string what =
-      request.at("kind") == "merge"
-          ? fmt::format("Merged '{}' into '{}'", terminal_text(field_text(request, "source_branch_name")), target)
-          : fmt::format("Undid the changes in '{}'", target);
+  const std::string target = safe_field(request, "target_branch_name");
+  const std::string what = request.at("kind") == "merge"
+                               ? fmt::format("Merged '{}' into '{}'", safe_field(request, "source_branch_name"), target)
+                               : fmt::format("Undid the changes in '{}'", target);
   return print_merge_outcome(client, fmt::format("{}: {}.\n'helium undo merge {}' reverts that.", what,
                                                  format_written_rows(request.at("result").at("totals")), client.id()));
 }
@@ -125,7 +123,7 @@ Status follow_new_request(MergeClient& client, bool& stays_open) {
     if ((stays_open = arguments.leaves_request)) return report_open_request(client);
     if (!arguments.is_confirmed &&
         !confirm(fmt::format("\nDo you want to {}?", describe_merge_request(client.request()))))
-      return fail(ErrorCode::kCanceled, "the command was canceled, and nothing was changed");
+      return fail(merge_canceled());
     if (Status approved = client.needs_approval() ? client.send("approve") : Status(); !approved) {
       stays_open = true;
       approved.error().message = fmt::format("the target is protected, and merge request {} could not be approved: {}",
@@ -141,7 +139,7 @@ Status follow_new_request(MergeClient& client, bool& stays_open) {
 }
 
 // Opens a merge request, and closes it again unless it is merged or is meant to stay open.
-Status run_merge_request(const ProjectClient& project, nlohmann::json body) {
+Status run_merge_request(const ProjectClient& project, json body) {
   const MergeArguments& arguments = merge_arguments;
   if (!arguments.is_confirmed && !arguments.is_dry_run && !arguments.leaves_request && !is_interactive()) {
     return fail(ErrorCode::kInvalid, "this command asks for a confirmation, but it is not running on a terminal",
@@ -161,10 +159,10 @@ Status run_merge_request(const ProjectClient& project, nlohmann::json body) {
 }
 
 Status merge_branch(const ProjectClient& project) {
-  HELIUM_ASSIGN(const nlohmann::json source, project.find_branch(merge_arguments.source));
-  nlohmann::json body{{"kind", "merge"}, {"source_branch_id", source.at("id")}};
+  HELIUM_ASSIGN(const json source, project.find_branch(merge_arguments.source));
+  json body{{"kind", "merge"}, {"source_branch_id", source.at("id")}};
   if (!merge_arguments.target.empty()) {
-    HELIUM_ASSIGN(const nlohmann::json target, project.find_branch(merge_arguments.target));
+    HELIUM_ASSIGN(const json target, project.find_branch(merge_arguments.target));
     body["target_branch_id"] = target.at("id");
   } else if (!source.contains("parent_id")) {
     return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has no parent", merge_arguments.source),
@@ -173,14 +171,14 @@ Status merge_branch(const ProjectClient& project) {
   return run_merge_request(project, std::move(body));
 }
 
-Status undo_in_branch(const ProjectClient& project, nlohmann::json body) {
-  HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(merge_arguments.target));
+Status undo_in_branch(const ProjectClient& project, json body) {
+  HELIUM_ASSIGN(const json branch, project.find_branch(merge_arguments.target));
   body["target_branch_id"] = branch.at("id");
   return run_merge_request(project, std::move(body));
 }
 
 Status undo_tables(const ProjectClient& project) {
-  HELIUM_ASSIGN(nlohmann::json body, parse_moment(merge_arguments.moment));
+  HELIUM_ASSIGN(json body, parse_moment(merge_arguments.moment));
   if (body.empty())
     return fail(ErrorCode::kInvalid, "--to needs a time in the past, such as '10 minutes ago', or an LSN");
   body["kind"] = "restore_table";
@@ -188,18 +186,18 @@ Status undo_tables(const ProjectClient& project) {
 }
 
 Status list_merge_requests(const ProjectClient& project) {
-  nlohmann::json requests = nlohmann::json::array();
+  json requests = json::array();
   std::vector<std::vector<std::string>> rows;
   std::string cursor;
   do {
-    HELIUM_ASSIGN(const nlohmann::json page,
+    HELIUM_ASSIGN(const json page,
                   project.api.get(fmt::format("{}/merge_requests?state={}&limit=100&cursor={}", project.path,
                                               merge_arguments.lists_all ? "all" : "open", cursor)));
-    for (const nlohmann::json& each : page.at("merge_requests")) {
+    for (const json& each : page.at("merge_requests")) {
       const bool is_approved = each.at("status") == "ready" && each.at("approval").at("approved") == true;
       rows.push_back({field_text(each, "id"), field_text(each, "status") + (is_approved ? ", approved" : ""),
-                      describe_merge_request(each), terminal_text(field_text(each, "created_by")),
-                      field_time(each, "created_at"), terminal_text(field_text(each, "title"))});
+                      describe_merge_request(each), safe_field(each, "created_by"), field_time(each, "created_at"),
+                      safe_field(each, "title")});
       requests.push_back(each);
     }
     cursor = field_text(page.at("pagination"), "next");
@@ -208,28 +206,25 @@ Status list_merge_requests(const ProjectClient& project) {
 }
 
 Status show_merge_request(MergeClient& client) {
-  const nlohmann::json& request = client.request();
+  const json& request = client.request();
   if (api_options().as_json) return print_merge_outcome(client, "");
-  const auto text = [](const nlohmann::json& object, const char* name) {
-    return terminal_text(field_text(object, name));
-  };
-  const nlohmann::json none = nlohmann::json::object();
-  HELIUM_TRY(
-      print_fields(request, {{"ID", client.id()},
-                             {"Request", describe_merge_request(request)},
-                             {"Title", text(request, "title")},
-                             {"Description", text(request, "description")},
-                             {"Database", text(request, "database_name")},
-                             {"Role", text(request, "role_name")},
-                             {"Status", client.status()},
-                             {"Progress", text(request.value("progress", none), "message")},
-                             {"Error", text(request.value("error", none), "message")},
-                             {"Revision", text(request, "revision")},
-                             {"Created by", text(request, "created_by")},
-                             {"Approved by", client.needs_approval() ? "nobody yet, but the target is protected"
-                                                                     : text(request.at("approval"), "approved_by")},
-                             {"Merged by", text(request, "merged_by")},
-                             {"Merged", field_time(request, "merged_at")}}));
+  const json none = json::object();
+  HELIUM_TRY(print_fields(request,
+                          {{"ID", client.id()},
+                           {"Request", describe_merge_request(request)},
+                           {"Title", safe_field(request, "title")},
+                           {"Description", safe_field(request, "description")},
+                           {"Database", safe_field(request, "database_name")},
+                           {"Role", safe_field(request, "role_name")},
+                           {"Status", client.status()},
+                           {"Progress", safe_field(request.value("progress", none), "message")},
+                           {"Error", safe_field(request.value("error", none), "message")},
+                           {"Revision", safe_field(request, "revision")},
+                           {"Created by", safe_field(request, "created_by")},
+                           {"Approved by", client.needs_approval() ? "nobody yet, but the target is protected"
+                                                                   : safe_field(request.at("approval"), "approved_by")},
+                           {"Merged by", safe_field(request, "merged_by")},
+                           {"Merged", field_time(request, "merged_at")}}));
   print_line("");
   HELIUM_TRY(client.print_changes());
   return client.print_review();
@@ -252,7 +247,7 @@ Status check_reviewed(MergeClient& client, const std::string& verb) {
   }
   HELIUM_TRY(show_merge_request(client));
   if (confirm(fmt::format("\nDo you want to {} this merge request?", verb))) return {};
-  return fail(ErrorCode::kCanceled, "the command was canceled, and nothing was changed");
+  return fail(merge_canceled());
 }
 
 Status approve_request(MergeClient& client) {
@@ -270,7 +265,7 @@ Status apply_request(MergeClient& client) {
 }
 
 Status resolve_request(MergeClient& client) {
-  nlohmann::json body = nlohmann::json::object();
+  json body = json::object();
   if (!merge_arguments.accepted.empty()) body["accept"] = client.request().at("accept");
   HELIUM_TRY(add_merge_choices(body));
   HELIUM_TRY(body.empty() ? client.wait() : client.patch(body));

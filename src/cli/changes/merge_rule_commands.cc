@@ -1,4 +1,4 @@
-#include "cli/changes/merge_rule_commands.h"
+#include "cli/changes/merge_commands.h"
 
 #include "cli/changes/diff_text.h"
 #include "cli/remote/api_command.h"
@@ -11,17 +11,16 @@ struct MergeRuleArguments {
   std::string column, rule;
 } merge_rule_arguments;
 
-Status print_merge_rules(const nlohmann::json& rules) {
+Status print_merge_rules(const json& rules) {
   std::vector<std::vector<std::string>> rows;
-  for (const nlohmann::json& each : rules) {
-    rows.push_back({terminal_text(field_text(each, "table")), terminal_text(field_text(each, "column")),
-                    field_text(each, "rule")});
+  for (const json& each : rules) {
+    rows.push_back({safe_field(each, "table"), safe_field(each, "column"), field_text(each, "rule")});
   }
   return print_rows(rules, {"TABLE", "COLUMN", "RULE"}, rows);
 }
 
 Status list_merge_rules(const ProjectClient& project) {
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path + "/merge_rules"));
+  HELIUM_ASSIGN(const json response, project.api.get(project.path + "/merge_rules"));
   return print_merge_rules(response.at("merge_rules"));
 }
 
@@ -34,9 +33,9 @@ Status change_merge_rule(const ProjectClient& project, const std::string& rule) 
                 "Write TABLE.COLUMN, SCHEMA.TABLE.COLUMN, or '*.COLUMN' for all tables.");
   }
   const std::string table = name.substr(0, dot), column = name.substr(dot + 1);
-  HELIUM_ASSIGN(const nlohmann::json current, project.api.get(project.path + "/merge_rules"));
-  nlohmann::json rules = nlohmann::json::array();
-  for (const nlohmann::json& each : current.at("merge_rules"))
+  HELIUM_ASSIGN(const json current, project.api.get(project.path + "/merge_rules"));
+  json rules = json::array();
+  for (const json& each : current.at("merge_rules"))
     if (each.at("table") != table || each.at("column") != column) rules.push_back(each);
   if (!rule.empty()) {
     rules.push_back({{"table", table}, {"column", column}, {"rule", rule}});
@@ -44,7 +43,7 @@ Status change_merge_rule(const ProjectClient& project, const std::string& rule) 
     return fail(ErrorCode::kNotFound, fmt::format("there is no rule for '{}'", name),
                 "'helium merge-rule list' shows the rules.");
   }
-  HELIUM_ASSIGN(const nlohmann::json response,
+  HELIUM_ASSIGN(const json response,
                 project.api.request("PUT", project.path + "/merge_rules", {{"merge_rules", rules}}));
   return print_merge_rules(response.at("merge_rules"));
 }

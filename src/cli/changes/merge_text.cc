@@ -5,18 +5,14 @@
 #include <algorithm>
 #include <vector>
 
-#include "cli/changes/diff_text.h"
 #include "cli/colour.h"
 #include "cli/remote/api_client.h"
+#include <boost/algorithm/string/join.hpp>
 
 namespace helium::cli {
 namespace {
 
 constexpr size_t kShortConflictIdLength = 8;
-
-std::string escaped_field(const nlohmann::json& object, const char* field) {
-  return terminal_text(field_text(object, field));
-}
 
 // A reviewer must see the whole script, so it is never cut.
 void add_script_lines(const char* heading, const std::string& script, std::vector<std::string>& lines) {
@@ -28,21 +24,11 @@ void add_script_lines(const char* heading, const std::string& script, std::vecto
   }
 }
 
-void add_problem_lines(const nlohmann::json& problem, std::vector<std::string>& lines) {
-  lines.push_back(paint(Colour::kRed, "Blocked: ") + escaped_field(problem, "message"));
+void add_problem_lines(const json& problem, std::vector<std::string>& lines) {
+  lines.push_back(paint(Colour::kRed, "Blocked: ") + safe_field(problem, "message"));
   for (const char* field : {"detail", "hint"}) {
-    if (const std::string text = escaped_field(problem, field); !text.empty()) lines.push_back("  " + text);
+    if (const std::string text = safe_field(problem, field); !text.empty()) lines.push_back("  " + text);
   }
-}
-
-std::string format_named_values(const nlohmann::json& row, const nlohmann::json& columns) {
-  if (row.is_null()) return "no row";
-  std::vector<std::string> parts;
-  for (const nlohmann::json& column : columns) {
-    const std::string name = column.get<std::string>();
-    if (row.contains(name)) parts.push_back(fmt::format("{}={}", terminal_text(name), format_value(row[name])));
-  }
-  return fmt::format("{}", fmt::join(parts, ", "));
 }
 
 std::string explain_conflict_kind(const std::string& kind) {
@@ -73,7 +59,7 @@ std::string explain_undo_conflict_kind(const std::string& kind) {
   return explain_conflict_kind(kind);
 }
 
-bool has_equal_change(const nlohmann::json& conflict) {
+bool has_equal_change(const json& conflict) {
   if (conflict.at("kind") != "both_updated") return false;
   return std::ranges::any_of(
       conflict.at("conflicting_columns").get<std::vector<std::string>>(),
@@ -81,7 +67,7 @@ bool has_equal_change(const nlohmann::json& conflict) {
 }
 
 // Returns a line that says which side decides the conflicting columns that an edit omits, if there are any.
-std::string format_omitted_columns(const nlohmann::json& request, const nlohmann::json& conflict) {
+std::string format_omitted_columns(const json& request, const json& conflict) {
   if (conflict.at("source").is_null() || conflict.at("target").is_null()) return "";
   std::vector<std::string> omitted;
   for (const std::string& name : conflict.at("conflicting_columns").get<std::vector<std::string>>()) {
@@ -95,103 +81,100 @@ std::string format_omitted_columns(const nlohmann::json& request, const nlohmann
 
 }  // namespace
 
-std::string describe_merge_request(const nlohmann::json& request) {
-  const std::string kind = field_text(request, "kind"), target = escaped_field(request, "target_branch_name");
-  const std::string tables =
-      terminal_text(fmt::format("{}", fmt::join(request.at("tables").get<std::vector<std::string>>(), ", ")));
+std::string describe_merge_request(const json& request) {
+  const std::string kind = field_text(request, "kind"), target = safe_field(request, "target_branch_name");
+  const std::string tables = terminal_text(boost::join(request.at("tables").get<std::vector<std::string>>(), ", "));
   const std::string of_tables = tables.empty() ? "" : tables + " of ";
   if (kind == "merge")
-    return fmt::format("merge {}'{}' into '{}'", of_tables, escaped_field(request, "source_branch_name"), target);
+    return fmt::format("merge {}'{}' into '{}'", of_tables, safe_field(request, "source_branch_name"), target);
   if (kind == "restore_table")
-    return fmt::format("return {}'{}' to {}{}", of_tables, target, escaped_field(request, "timestamp"),
-                       escaped_field(request, "lsn"));
+    return fmt::format("return {}'{}' to {}{}", of_tables, target, safe_field(request, "timestamp"),
+                       safe_field(request, "lsn"));
   if (kind == "revert_transaction")
-    return fmt::format("revert transaction {} in {}'{}'", escaped_field(request, "xid"), of_tables, target);
-  return fmt::format("revert {} in {}'{}'", escaped_field(request, "reverted_merge_request_id"), of_tables, target);
+    return fmt::format("revert transaction {} in {}'{}'", safe_field(request, "xid"), of_tables, target);
+  return fmt::format("revert {} in {}'{}'", safe_field(request, "reverted_merge_request_id"), of_tables, target);
 }
 
-std::string format_written_rows(const nlohmann::json& counts) {
-  return fmt::format("{} inserted, {} updated, {} deleted", escaped_field(counts, "inserted"),
-                     escaped_field(counts, "updated"), escaped_field(counts, "deleted"));
+std::string format_written_rows(const json& counts) {
+  return fmt::format("{} inserted, {} updated, {} deleted", safe_field(counts, "inserted"),
+                     safe_field(counts, "updated"), safe_field(counts, "deleted"));
 }
 
-std::string format_rehearsal(const nlohmann::json& request, bool omits_first_problem) {
+std::string format_rehearsal(const json& request, bool omits_first_problem) {
   std::vector<std::string> lines;
-  const nlohmann::json result = request.value("result", nlohmann::json::object());
-  const auto list = [&](const char* field) { return result.value(field, nlohmann::json::array()); };
-  for (const nlohmann::json& each : list("enum_values"))
+  const json result = request.value("result", json::object());
+  const auto list = [&](const char* field) { return result.value(field, json::array()); };
+  for (const json& each : list("enum_values"))
     add_script_lines("Committed before the merge:", each.get<std::string>(), lines);
   add_script_lines("Migration:", field_text(request, "migration"), lines);
   add_script_lines("Script before the rows:", field_text(request.at("scripts"), "before"), lines);
   add_script_lines("Script after the rows:", field_text(request.at("scripts"), "after"), lines);
-  for (const nlohmann::json& each : list("stored_code")) {
-    lines.push_back(paint(Colour::kYellow, "Runs later: ") + escaped_field(each, "object") + ": " +
-                    escaped_field(each, "reason"));
+  for (const json& each : list("stored_code")) {
+    lines.push_back(paint(Colour::kYellow, "Runs later: ") + safe_field(each, "object") + ": " +
+                    safe_field(each, "reason"));
   }
-  if (!list("tables").empty())
-    lines.push_back(fmt::format("Rows in '{}':", escaped_field(request, "target_branch_name")));
-  for (const nlohmann::json& table : list("tables")) {
-    std::string line = fmt::format("  {}.{}: {}", escaped_field(table, "schema"), escaped_field(table, "name"),
-                                   format_written_rows(table));
+  if (!list("tables").empty()) lines.push_back(fmt::format("Rows in '{}':", safe_field(request, "target_branch_name")));
+  for (const json& table : list("tables")) {
+    std::string line =
+        fmt::format("  {}.{}: {}", safe_field(table, "schema"), safe_field(table, "name"), format_written_rows(table));
     if (table.at("equal") != 0)
-      line += fmt::format(", {} changed on both sides without a conflict", escaped_field(table, "equal"));
+      line += fmt::format(", {} changed on both sides without a conflict", safe_field(table, "equal"));
     if (table.at("conflicts") != 0)
-      line += fmt::format(", {} in conflict ({} unresolved)", escaped_field(table, "conflicts"),
-                          escaped_field(table, "unresolved"));
+      line += fmt::format(", {} in conflict ({} unresolved)", safe_field(table, "conflicts"),
+                          safe_field(table, "unresolved"));
     lines.push_back(std::move(line));
   }
   if (!list("locks").empty())
-    lines.push_back(fmt::format("Locks, which the rehearsal held for {} ms:", escaped_field(result, "locked_ms")));
-  for (const nlohmann::json& lock : list("locks")) {
-    lines.push_back(fmt::format("  {} {}.{}: {}blocks {} ({})", escaped_field(lock, "kind"),
-                                escaped_field(lock, "schema"), escaped_field(lock, "name"),
-                                lock.at("rewritten") == true ? "is rewritten, and " : "", escaped_field(lock, "blocks"),
-                                escaped_field(lock, "mode")));
+    lines.push_back(fmt::format("Locks, which the rehearsal held for {} ms:", safe_field(result, "locked_ms")));
+  for (const json& lock : list("locks")) {
+    lines.push_back(fmt::format("  {} {}.{}: {}blocks {} ({})", safe_field(lock, "kind"), safe_field(lock, "schema"),
+                                safe_field(lock, "name"), lock.at("rewritten") == true ? "is rewritten, and " : "",
+                                safe_field(lock, "blocks"), safe_field(lock, "mode")));
   }
-  for (const nlohmann::json& risk : list("accepted"))
-    lines.push_back(paint(Colour::kYellow, "Accepted risk: ") + escaped_field(risk, "message"));
+  for (const json& risk : list("accepted"))
+    lines.push_back(paint(Colour::kYellow, "Accepted risk: ") + safe_field(risk, "message"));
   if (request.contains("resolve_all"))
     lines.push_back(
-        fmt::format("The {} wins each conflict that has no resolution.", escaped_field(request, "resolve_all")));
-  for (const nlohmann::json& each : list("not_merged")) {
+        fmt::format("The {} wins each conflict that has no resolution.", safe_field(request, "resolve_all")));
+  for (const json& each : list("not_merged")) {
     if (each.at("object") == "roles") continue;  // This is true of every merge, and the diff's summary says so.
-    lines.push_back(paint(Colour::kYellow, "Not merged: ") + escaped_field(each, "object") + ": " +
-                    escaped_field(each, "reason"));
+    lines.push_back(paint(Colour::kYellow, "Not merged: ") + safe_field(each, "object") + ": " +
+                    safe_field(each, "reason"));
   }
-  const nlohmann::json problems = list("problems");
+  const json problems = list("problems");
   for (size_t i = omits_first_problem ? 1 : 0; i < problems.size(); ++i) add_problem_lines(problems[i], lines);
-  return fmt::format("{}", fmt::join(lines, "\n"));
+  return boost::join(lines, "\n");
 }
 
-std::string format_conflict(const nlohmann::json& request, const nlohmann::json& conflict) {
-  const nlohmann::json& all_columns = conflict.at("columns");
-  const nlohmann::json& conflicting = conflict.at("conflicting_columns");
+std::string format_conflict(const json& request, const json& conflict) {
+  const json& all_columns = conflict.at("columns");
+  const json& conflicting = conflict.at("conflicting_columns");
+  const json& shown = conflicting.empty() ? all_columns : conflicting;
   const bool is_of_row = !conflict.at("key").empty();
   std::string text =
       fmt::format("{} {}.{}{}: {}",
-                  paint(Colour::kYellow, "Conflict " + escaped_field(conflict, "id").substr(0, kShortConflictIdLength)),
-                  escaped_field(conflict, "schema"), escaped_field(conflict, "table"),
-                  is_of_row ? " (" + format_named_values(conflict.at("key"), all_columns) + ")" : "",
+                  paint(Colour::kYellow, "Conflict " + safe_field(conflict, "id").substr(0, kShortConflictIdLength)),
+                  safe_field(conflict, "schema"), safe_field(conflict, "table"),
+                  is_of_row ? " (" + format_assignments(all_columns, conflict.at("key")) + ")" : "",
                   request.at("kind") == "merge" ? explain_conflict_kind(field_text(conflict, "kind"))
                                                 : explain_undo_conflict_kind(field_text(conflict, "kind")));
   if (!is_of_row && !conflicting.empty()) text += "\n  column: " + terminal_text(conflicting[0].get<std::string>());
   const bool is_merge = request.at("kind") == "merge";
   const std::pair<const char*, std::string> sides[] = {
       {"base", ""},
-      {"source", is_merge ? escaped_field(request, "source_branch_name") : "earlier"},
-      {"target", is_merge ? escaped_field(request, "target_branch_name") : "now"}};
+      {"source", is_merge ? safe_field(request, "source_branch_name") : "earlier"},
+      {"target", is_merge ? safe_field(request, "target_branch_name") : "now"}};
   for (const auto& [side, name] : sides) {
     if (!is_of_row) break;
     text += fmt::format("\n  {}{}: {}", side, name.empty() ? "" : " (" + name + ")",
-                        format_named_values(conflict.at(side), conflicting.empty() ? all_columns : conflicting));
+                        conflict.at(side).is_null() ? "no row" : format_assignments(shown, conflict.at(side)));
   }
   if (conflict.at("resolution").is_null() && has_equal_change(conflict))
     text +=
         "\n  Both sides wrote the same value, which may be one change or two. 'helium merge-rule set' decides that.";
-  if (const std::string choice = escaped_field(conflict, "resolution"); !choice.empty())
-    text += "\n  resolved: " + choice;
+  if (const std::string choice = safe_field(conflict, "resolution"); !choice.empty()) text += "\n  resolved: " + choice;
   if (conflict.contains("resolved_values"))
-    text += " (" + format_named_values(conflict["resolved_values"], all_columns) + ")" +
+    text += " (" + format_assignments(all_columns, conflict["resolved_values"]) + ")" +
             format_omitted_columns(request, conflict);
   if (conflict.value("stale", false)) text += "\n  The row has changed since this conflict was resolved.";
   return text;

@@ -3,18 +3,18 @@
 // nlohmann::json::exception.
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <string>
+#include "cli/changes/diff_text.h"
 
 namespace helium::cli {
 
 // Returns what the request does, such as "merge 'dev' into 'main'".
-std::string describe_merge_request(const nlohmann::json& request);
+std::string describe_merge_request(const json& request);
 // Returns the rows that the merge writes, such as "2 inserted, 1 updated, 0 deleted".
-std::string format_written_rows(const nlohmann::json& counts);
+std::string format_written_rows(const json& counts);
 // Returns the scripts and the outcome of the rehearsal. It is empty if there was no rehearsal.
-std::string format_rehearsal(const nlohmann::json& request, bool omits_first_problem);
+std::string format_rehearsal(const json& request, bool omits_first_problem);
 // Returns the conflict's short id, its row, and the values of the base and of both sides.
-std::string format_conflict(const nlohmann::json& request, const nlohmann::json& conflict);
+std::string format_conflict(const json& request, const json& conflict);
 
 }  // namespace helium::cli
