@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <functional>
 #include <vector>
+#include <boost/algorithm/string/join.hpp>
 
 #include "cli/colour.h"
 #include "cli/remote/api_client.h"
 #include "common/base/text/utf8_prefix.h"
-#include <boost/algorithm/string/join.hpp>
 
 namespace helium::cli {
 namespace {

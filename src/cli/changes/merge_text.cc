@@ -4,10 +4,10 @@
 
 #include <algorithm>
 #include <vector>
+#include <boost/algorithm/string/join.hpp>
 
 #include "cli/colour.h"
 #include "cli/remote/api_client.h"
-#include <boost/algorithm/string/join.hpp>
 
 namespace helium::cli {
 namespace {

@@ -5,8 +5,9 @@
 // the next process resumes at `next_step`.
 #pragma once
 
-#include "common/base/text/fields.h"
 #include <algorithm>
+
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 

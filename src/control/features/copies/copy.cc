@@ -49,6 +49,13 @@ Result<json> explain_closed_connection(Result<json> report, const Error& if_stop
   return !report && report.error().code == ErrorCode::kClosed ? fail(if_stopped) : std::move(report);
 }
 
+// The program runs the tenant's code, so a line can have any content.
+bool is_progress_line(const std::string& text) {
+  json line = is_nested_too_deeply(text) ? json() : try_parse_json(text);
+  return line.is_object() && line["message"].is_string() && line["done"].is_number_unsigned() &&
+         line["total"].is_number_unsigned();
+}
+
 class CopyRun {
  public:
   CopyRun(state::Cluster& cluster, const Operation& operation)
@@ -68,7 +75,7 @@ class CopyRun {
       stage_masking_rules(cluster_, id_.tenant, operation_.id, {});
       if (!outcome) return;
       record.report = report_;
-      stored.warnings = report_.value("warnings", std::vector<std::string>());
+      stored.warnings = warnings_;
     }));
     return outcome;
   }
@@ -92,6 +99,9 @@ class CopyRun {
                 {"work_dir", (dir.path / "work").string()},
                 {"bin_dir", bin_dir.string()}});
     HELIUM_ASSIGN(report_, run_job(job, dir));
+    if (report_.contains("warnings")) {
+      HELIUM_ASSIGN(warnings_, decode_document<std::vector<std::string>>("warnings", json_text(report_["warnings"])));
+    }
     remove_source();
 
     report("Importing the copy");
@@ -167,9 +177,7 @@ class CopyRun {
                              .message = "the server does not have enough disk space for the copy",
                              .hint = "Ask the server's operator to free some."};
     const auto on_poll = [&](const std::vector<std::string>& lines) {
-      const auto latest = std::ranges::find_if(lines, [](const std::string& line) {
-        return !is_nested_too_deeply(line) && try_parse_json(line).contains("message");
-      });
+      const auto latest = std::ranges::find_if(lines, is_progress_line);
       if (latest != lines.end()) store_progress(parse_json(*latest));
       return check_not_canceled();
     };
@@ -212,6 +220,7 @@ class CopyRun {
   std::map<std::string, std::string> library_settings_;  // Those of the source.
   bool is_canceled_ = false;
   json report_;
+  std::vector<std::string> warnings_;
 };
 
 }  // namespace

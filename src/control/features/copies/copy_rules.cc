@@ -3,6 +3,7 @@
 #include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -4,13 +4,14 @@
 #include <sys/wait.h>
 #include <csignal>
 #include <thread>
+
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/process/spawn.h"
 #include "common/state/error_codes.h"
 #include "common/state/json_documents.h"
 #include "control/clients/storage_api.h"
-#include "control/core/quotas.h"
+#include "control/store/endpoint_records.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/endpoints/launcher.h"
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <nlohmann/json.hpp>
+
 #include "control/clients/imports.h"
 
 namespace helium::control {

@@ -23,6 +23,7 @@
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "control/core/endpoints/forced_stop.h"
+#include "common/state/error_codes.h"
 
 namespace helium::jobs {
 namespace {

@@ -1,12 +1,12 @@
 #include "control/features/jobs/diffs.h"
 
 #include <fmt/format.h>
+#include <future>
 
 #include "control/clients/storage_api.h"
 #include "control/core/storage_errors.h"
 #include "control/features/jobs/program.h"
 #include "control/store/documents.h"
-#include <future>
 
 namespace helium::jobs {
 namespace {

@@ -15,10 +15,10 @@
 #include <set>
 #include <string>
 #include <vector>
+#include <map>
 
 #include "control/features/jobs/states.h"
 #include "common/base/text/fields.h"
-#include <map>
 
 namespace helium::merges {
 

@@ -22,6 +22,7 @@
 #include "common/state/postgres_builds.h"
 #include "control/features/copies/copy_rules.h"
 #include "control/features/copies/transfer.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 namespace {

@@ -8,6 +8,7 @@
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
 #include "control/features/copies/copy_rules.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

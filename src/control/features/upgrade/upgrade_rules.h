@@ -6,6 +6,7 @@
 // that accepted the request counts as a failure, so that a crash cannot keep a branch closed through repeated attempts.
 #pragma once
 
+#include "common/state/config.h"
 #include "control/core/operations/operation.h"
 
 namespace helium::control {
