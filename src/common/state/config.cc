@@ -76,6 +76,12 @@ auto* find_by_id(auto& list, const auto& id) {
   return at ? &list[*at] : nullptr;
 }
 
+// Returns the first element whose `member` has this value, or null.
+auto* find_by(auto& list, auto member, const auto& value) {
+  const auto found = std::ranges::find(list, value, member);
+  return found == list.end() ? nullptr : &*found;
+}
+
 }  // namespace
 
 void ClusterConfig::remove_tenant(TenantId id) {
@@ -95,8 +101,7 @@ void TenantConfig::finish_move() {
 }
 
 const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) const {
-  const auto found = std::ranges::find(timelines, branch_name, &TimelineConfig::branch_name);
-  return found == timelines.end() ? nullptr : &*found;
+  return find_by(timelines, &TimelineConfig::branch_name, branch_name);
 }
 
 const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const { return find_by_id(timelines, id); }
@@ -115,8 +120,7 @@ Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
 }
 
 Result<PageserverConfig> ClusterConfig::find_pageserver(uint64_t id) const {
-  if (const auto found = std::ranges::find(pageservers, id, &PageserverConfig::id); found != pageservers.end())
-    return *found;
+  if (const PageserverConfig* found = find_by(pageservers, &PageserverConfig::id, id)) return *found;
   std::vector<std::string> ids;
   for (const PageserverConfig& pageserver : pageservers) ids.push_back(std::to_string(pageserver.id));
   return fail(ErrorCode::kNotFound, fmt::format("there is no pageserver {}: this cluster has {}", id, join_names(ids)));
@@ -147,12 +151,22 @@ std::vector<uint64_t> ClusterConfig::pageservers_by_tenant_count() const {
 }
 
 const SafekeeperConfig* ClusterConfig::find_safekeeper(uint64_t id) const {
-  const auto found = std::ranges::find(safekeepers, id, &SafekeeperConfig::id);
-  return found == safekeepers.end() ? nullptr : &*found;
+  return find_by(safekeepers, &SafekeeperConfig::id, id);
 }
 
 SafekeeperConfig* ClusterConfig::find_safekeeper(uint64_t id) {
-  return const_cast<SafekeeperConfig*>(std::as_const(*this).find_safekeeper(id));
+  return find_by(safekeepers, &SafekeeperConfig::id, id);
+}
+
+std::vector<wire::Member> ClusterConfig::as_members(const std::vector<uint64_t>& ids) const {
+  std::vector<wire::Member> members;
+  for (const uint64_t id : ids) {
+    const SafekeeperConfig* safekeeper = find_safekeeper(id);
+    if (safekeeper == nullptr) continue;
+    const SafekeeperAddress address = advertised_address(*safekeeper);
+    members.push_back({id, address.host, address.pg_port, address.http_port});
+  }
+  return members;
 }
 
 std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
@@ -185,12 +199,9 @@ std::vector<uint64_t> ClusterConfig::safekeepers_for_new_timeline() const {
   return chosen;
 }
 
-const NodeConfig* ClusterConfig::find_node(NodeId id) const {
-  const auto found = std::ranges::find(nodes, id, &NodeConfig::id);
-  return found == nodes.end() ? nullptr : &*found;
-}
+const NodeConfig* ClusterConfig::find_node(NodeId id) const { return find_by(nodes, &NodeConfig::id, id); }
 
-NodeConfig* ClusterConfig::find_node(NodeId id) { return const_cast<NodeConfig*>(std::as_const(*this).find_node(id)); }
+NodeConfig* ClusterConfig::find_node(NodeId id) { return find_by(nodes, &NodeConfig::id, id); }
 
 bool ClusterConfig::runs_role(NodeRole role) const {
   const NodeConfig* own = find_node(own_node);

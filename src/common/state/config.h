@@ -28,6 +28,11 @@
 #include "common/state/project.h"
 #include "common/state/shared_list.h"
 #include "common/state/settings/declarations.h"
+#include "common/wire/membership.h"
+
+namespace helium::wire {
+HELIUM_REQUIRED_FIELDS(Member, id, host, pg_port, http_port)
+}  // namespace helium::wire
 
 namespace helium::state {
 
@@ -278,6 +283,8 @@ struct ClusterConfig {
 
   const SafekeeperConfig* find_safekeeper(uint64_t id) const;
   SafekeeperConfig* find_safekeeper(uint64_t id);
+  // Returns these safekeepers with their advertised addresses. It skips unknown ids.
+  std::vector<wire::Member> as_members(const std::vector<uint64_t>& ids) const;
   // Returns the safekeepers on which new timelines may be created.
   std::vector<uint64_t> active_safekeepers() const;
   // Returns the members for a new timeline. Without a network, these are all active safekeepers. With a network, they

@@ -5,7 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "common/state/settings/config_edit.h"
+#include "common/state/settings/settings.h"
 
 namespace helium::state {
 namespace {

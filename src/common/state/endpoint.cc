@@ -16,6 +16,26 @@ namespace {
 namespace fs = std::filesystem;
 using nlohmann::json;
 
+// Lists the plain fields of an endpoint. An optional one is written only if it differs from its default.
+void visit_endpoint_fields(auto& endpoint, const auto& required, const auto& optional) {
+  required("name", endpoint.name);
+  required("tenant_id", endpoint.tenant);
+  required("timeline_id", endpoint.timeline);
+  required("branch_name", endpoint.branch_name);
+  required("pg_version", endpoint.pg_version);
+  required("pg_port", endpoint.pg_port);
+  required("http_port", endpoint.http_port);
+  required("settings", endpoint.settings);
+  if (endpoint.mode == EndpointMode::kStatic) required("lsn", endpoint.lsn);
+  optional("backpressure", endpoint.backpressure);
+  optional("cache_bytes", endpoint.cache_bytes);
+  optional("temp_limit_bytes", endpoint.temp_limit_bytes);
+  optional("node", endpoint.node);
+  optional("trusts_proxy", endpoint.is_point_in_time);
+  optional("branch_id", endpoint.branch_id);
+  optional("service", endpoint.api_settings);
+}
+
 }  // namespace
 
 HELIUM_REQUIRED_FIELDS(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
@@ -34,43 +54,27 @@ json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
   return fields;
 }
 
+json stored_fields(const Endpoint& endpoint) {
+  json out{{"wanted", endpoint.autostart && !endpoint.is_point_in_time ? "running" : "stopped"},
+           {"ports", endpoint.has_fixed_ports ? "chosen" : "found"}};
+  if (!endpoint.is_primary()) out["mode"] = mode_name(endpoint.mode);
+  visit_endpoint_fields(endpoint, field_codec::Writer{out}, [&]<typename T>(const char* key, const T& value) {
+    if (value != T()) out[key] = value;
+  });
+  return out;
+}
+
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
                             const fs::path& pg_bin_dir, const ClusterIdentity& storage,
                             const std::vector<std::string>& peer_apis) {
-  json safekeepers = json::array();
-  for (const uint64_t id : timeline.members) {
-    if (const SafekeeperConfig* member = config.find_safekeeper(id)) {
-      const SafekeeperAddress address = config.advertised_address(*member);
-      safekeepers.push_back(
-          {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
-    }
-  }
-  json out{{"name", endpoint.name},
-           {"tenant_id", to_string(endpoint.tenant)},
-           {"timeline_id", to_string(endpoint.timeline)},
-           {"branch_name", endpoint.branch_name},
-           {"pg_version", endpoint.pg_version},
-           {"host", endpoint_host(config)},
-           {"pg_port", endpoint.pg_port},
-           {"http_port", endpoint.http_port},
-           {"safekeepers", std::move(safekeepers)},
-           {"generation", timeline.generation},
-           {"pg_bin_dir", pg_bin_dir.string()},
-           {"settings", endpoint.settings},
-           {"wanted", endpoint.autostart ? "running" : "stopped"},
-           {"ports", endpoint.has_fixed_ports ? "chosen" : "found"}};
-  if (!endpoint.is_primary()) out["mode"] = mode_name(endpoint.mode);
-  if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
+  json out = stored_fields(endpoint);
+  out["host"] = endpoint_host(config);
+  out["safekeepers"] = config.as_members(timeline.members);
+  out["generation"] = timeline.generation;
+  out["pg_bin_dir"] = pg_bin_dir.string();
   if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
   if (endpoint.is_primary() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
   out.update(pageserver_fields(config, endpoint));
-  if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
-  if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
-  if (endpoint.temp_limit_bytes != 0) out["temp_limit_bytes"] = endpoint.temp_limit_bytes;
-  if (endpoint.node != 0) out["node"] = endpoint.node;
-  if (endpoint.is_point_in_time) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
-  if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
-  if (endpoint.api_settings != ApiSettings()) out["service"] = endpoint.api_settings;
   if (const int64_t seconds = endpoint.api_settings.effective_suspend_timeout_seconds())
     out["suspend_timeout_seconds"] = seconds;
   if (storage.is_known()) {
@@ -85,25 +89,8 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
     Endpoint endpoint;
-    endpoint.name = in.at("name").get<std::string>();
-    HELIUM_ASSIGN(endpoint.tenant, parse_tenant_id(in.at("tenant_id").get<std::string>()));
-    HELIUM_ASSIGN(endpoint.timeline, parse_timeline_id(in.at("timeline_id").get<std::string>()));
-    endpoint.branch_name = in.at("branch_name").get<std::string>();
     HELIUM_ASSIGN(endpoint.mode, parse_endpoint_mode(in.value("mode", "primary")));
-    if (endpoint.mode == EndpointMode::kStatic) {
-      HELIUM_ASSIGN(endpoint.lsn, parse_lsn(in.at("lsn").get<std::string>()));
-    }
-    endpoint.pg_version = in.at("pg_version").get<int>();
-    endpoint.pg_port = in.at("pg_port").get<uint16_t>();
-    endpoint.http_port = in.at("http_port").get<uint16_t>();
-    endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
-    endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
-    endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
-    endpoint.temp_limit_bytes = in.value("temp_limit_bytes", uint64_t{0});
-    endpoint.node = in.value("node", NodeId{0});
-    endpoint.branch_id = in.value("branch_id", "");
-    endpoint.is_point_in_time = in.value("trusts_proxy", false);
-    endpoint.api_settings = in.value("service", ApiSettings());
+    visit_endpoint_fields(endpoint, field_codec::Reader{in, true}, field_codec::Reader{in, false});
     endpoint.autostart = in.value("wanted", "stopped") == "running";
     endpoint.has_fixed_ports = in.value("ports", "chosen") != "found";
     return endpoint;

@@ -74,6 +74,9 @@ struct Endpoint {
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
+// Returns the fields of endpoint.json that are not derived from the rest of the state.
+nlohmann::json stored_fields(const Endpoint& endpoint);
+
 // Returns the text of endpoint.json. `storage` is the cluster identity that the storage daemons report. It is empty if
 // they report none.
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,

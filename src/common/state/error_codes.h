@@ -5,6 +5,7 @@
 #pragma once
 
 #include "common/base/result.h"
+#include <optional>
 
 namespace helium {
 
@@ -37,6 +38,20 @@ inline bool is_retryable(const Error& error) {
   using enum ErrorCode;
   return error.code == kTimeout || error.code == kUnavailable || error.code == kClosed || error.code == kNoSpace ||
          error.code == kObjectLocked || error.code == kTooManyRequests || error.code == kTemporarilyUnavailable;
+}
+
+// Returns no value instead of kNotFound.
+template <typename T>
+Result<std::optional<T>> unless_missing(Result<T> found) {
+  if (found) return std::optional<T>(std::move(*found));
+  if (found.error().code == ErrorCode::kNotFound) return std::optional<T>();
+  return fail(found.error());
+}
+
+// Returns the result's error, if it has one.
+template <typename T>
+Status without_value(const Result<T>& result) {
+  return result ? Status() : fail(result.error());
 }
 
 }  // namespace helium

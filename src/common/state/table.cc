@@ -15,14 +15,15 @@ size_t display_width(const std::string& text) {
 }  // namespace
 
 std::string format_table(const std::vector<std::string>& header, const std::vector<std::vector<std::string>>& rows) {
-  std::vector<size_t> widths;
-  for (const std::string& cell : header) widths.push_back(display_width(cell));
-  for (const auto& row : rows) {
+  std::vector<std::vector<std::string>> lines = rows;
+  lines.insert(lines.begin(), header);
+  std::vector<size_t> widths(header.size());
+  for (const auto& row : lines) {
     CHECK(row.size() == header.size());
     for (size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], display_width(row[i]));
   }
   std::string out;
-  const auto print_row = [&](const std::vector<std::string>& row) {
+  for (const auto& row : lines) {
     std::string line;
     for (size_t i = 0; i < row.size(); ++i) {
       line += i == 0 ? " " : "  ";
@@ -31,9 +32,7 @@ std::string format_table(const std::vector<std::string>& header, const std::vect
     }
     line.erase(line.find_last_not_of(' ') + 1);
     out += line + "\n";
-  };
-  print_row(header);
-  for (const auto& row : rows) print_row(row);
+  }
   return out;
 }
 

@@ -14,6 +14,7 @@
 #include "common/base/threads/blocking_check.h"
 #include "common/io/durable_file.h"
 #include "common/state/notice.h"
+#include <sys/file.h>
 
 namespace helium::state {
 namespace {
@@ -93,6 +94,16 @@ Result<WorkLock> lock_timeline_list(const ClusterDir& cluster, const TenantId& t
 
 Result<WorkLock> lock_timeline(const ClusterDir& cluster, const TimelineId& timeline, Timeout timeout) {
   return WorkLock::acquire(cluster, "timeline " + to_string(timeline), timeout);
+}
+
+Result<bool> try_lock_file(const Fd& file, const std::string& name, std::chrono::nanoseconds timeout) {
+  for (const auto begin = std::chrono::steady_clock::now(); ::flock(file.get(), LOCK_EX | LOCK_NB) != 0;) {
+    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", name), errno);
+    const auto waited = std::chrono::steady_clock::now() - begin;
+    if (waited >= timeout) return false;
+    ::usleep(waited < std::chrono::seconds(1) ? 500 : 5000);
+  }
+  return true;
 }
 
 }  // namespace helium::state

@@ -56,4 +56,7 @@ Result<WorkLock> lock_timeline_list(const ClusterDir& cluster, const TenantId& t
 Result<WorkLock> lock_timeline(const ClusterDir& cluster, const TimelineId& timeline,
                                Timeout timeout = kWorkLockTimeout);
 
+// Takes an exclusive flock() on the file, and returns false after the timeout. It is allowed under the cluster lock.
+Result<bool> try_lock_file(const Fd& file, const std::string& name, std::chrono::nanoseconds timeout);
+
 }  // namespace helium::state

@@ -114,16 +114,16 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
   for (const uint64_t member : target.branch.members)
     if (const state::SafekeeperConfig* safekeeper = config.find_safekeeper(member))
       request["safekeepers"].push_back(to_string(config.advertised_address(*safekeeper).pg()));
-  HELIUM_ASSIGN(std::string text, clients::start_verification(config, target.id, request.dump()));
+  const std::string path = clients::timeline_path(target.id) + "/verify";
+  HELIUM_ASSIGN(json state, clients::call_pageserver(config, "POST", path, request));
   for (int polls = 1;; ++polls) {
-    const json state = parse_json(text);
     const std::string phase = state.value("state", "");
     if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
-    if (!state::check_not_interrupted()) HELIUM_TRY(clients::cancel_verification(config, target.id));
+    if (!state::check_not_interrupted()) HELIUM_TRY(clients::call_pageserver(config, "DELETE", path));
     if (polls % kPollsPerLine == 0) show_progress(state);
     std::this_thread::sleep_for(kPoll);
-    HELIUM_ASSIGN(text, clients::verification_state(config, target.id));
+    HELIUM_ASSIGN(state, clients::call_pageserver(config, "GET", path));
   }
 }
 

@@ -108,7 +108,7 @@ Status wait_until_current(const state::ClusterConfig& config, const TenantId& te
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   // If neither the safekeepers nor the pageserver have all WAL that is known to be committed, the safekeepers may have
   // been restored from an old backup. Such a restore is harmless here while the pageserver has all committed WAL.
-  HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
+  HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, timeline.id}));
   if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn))
     HELIUM_TRY(check_one_history(config, tenant, timeline));
   return wait_for_ingest(config, {tenant, timeline.id}, now);

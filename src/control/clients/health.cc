@@ -7,6 +7,10 @@
 namespace helium::clients {
 namespace {
 
+bool has_lost_copy(WalCopy::State state) {
+  return state == WalCopy::State::kMissing || state == WalCopy::State::kDamaged;
+}
+
 bool is_present_copy(const WalCopy& copy) { return copy.state == WalCopy::State::kPresent; }
 
 // A high flush_lsn proves nothing by itself: WAL of an older term may be a tail that was never committed.
@@ -54,7 +58,7 @@ TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSa
   size_t lost_copies = 0;
   for (const auto& [id, copy] : latest.copies) {
     voters += is_present_copy(copy);
-    lost_copies += copy.state == WalCopy::State::kMissing || copy.state == WalCopy::State::kDamaged;
+    lost_copies += has_lost_copy(copy.state);
     if (is_present_copy(copy) && !is_copy_stalled(id, first, latest))
       ++health.wal_copies;
     else
@@ -129,6 +133,11 @@ std::string_view to_string(HealthFinding::Kind kind) {
     case HealthFinding::Kind::kIngestStalled: return "ingest stalled";
   }
   return "unknown";
+}
+
+bool StorageHealth::is_all_down() const {
+  const auto is_up = [](const auto& daemon) { return daemon.second; };
+  return std::ranges::none_of(safekeepers_up, is_up) && std::ranges::none_of(pageservers_up, is_up);
 }
 
 }  // namespace helium::clients

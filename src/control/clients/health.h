@@ -73,4 +73,23 @@ TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSamp
 // Returns a short label for tables, such as "no quorum".
 std::string_view to_string(HealthFinding::Kind kind);
 
+struct BranchHealth {
+  TenantTimelineId id;
+  std::string branch_id;
+  std::string branch_name;
+  // False if no endpoint has written to the branch yet. Such a branch has no WAL of its own, so it has no copies.
+  bool has_wal = false;
+  TimelineHealth health;
+  std::map<uint64_t, WalCopy::State> copies{};  // The state of each member's copy, by safekeeper id.
+};
+
+struct StorageHealth {
+  std::map<uint64_t, bool> safekeepers_up;  // By id. Retired safekeepers are left out.
+  std::map<uint64_t, bool> pageservers_up;  // By id.
+  std::vector<BranchHealth> branches;       // Every branch whose creation has finished.
+
+  // Returns true if no safekeeper and no pageserver responds, as after `helium stop`.
+  bool is_all_down() const;
+};
+
 }  // namespace helium::clients

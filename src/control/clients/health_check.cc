@@ -63,17 +63,15 @@ class HealthSampler {
   // result has an error and no LSN.
   std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant,
                                                 const state::TimelineConfig& timeline) {
-    const auto response = call_pageserver(config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}),
-                                          nullptr, kHealthRequestTimeout);
+    const auto response = decode_response<PageserverTimeline>(call_pageserver(
+        config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}), nullptr, kHealthRequestTimeout));
     if (!response && response.error().code == ErrorCode::kTimeout)
       pageservers_up[tenant.pageserver] = false;
     else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.moving_to)
       return IngestPosition{Lsn(), response.error().full_text()};
-    if (!response || !response->is_object() || response->value("is_archived", false)) return std::nullopt;
-    if (response->value("state", "") == "Broken") return IngestPosition{Lsn(), response->value("reason", "")};
-    const Result<Lsn> last_record_lsn = lsn_field(*response, "last_record_lsn");
-    if (!last_record_lsn) return std::nullopt;
-    return IngestPosition{*last_record_lsn, response->value("ingest_error", "")};
+    if (!response || response->is_archived) return std::nullopt;
+    return IngestPosition{response->last_record_lsn,
+                          response->state == "Broken" ? response->reason : response->ingest_error};
   }
 
   const state::ClusterConfig& config_;
@@ -106,11 +104,6 @@ void wait_for_progress(const state::ClusterConfig& config, std::map<uint64_t, Sa
 }
 
 }  // namespace
-
-bool StorageHealth::is_all_down() const {
-  const auto is_up = [](const auto& daemon) { return daemon.second; };
-  return std::ranges::none_of(safekeepers_up, is_up) && std::ranges::none_of(pageservers_up, is_up);
-}
 
 StorageHealth check_storage_health(const state::ClusterConfig& config) {
   return StorageHealthMonitor().check(config, std::nullopt);

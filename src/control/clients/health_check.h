@@ -14,25 +14,6 @@
 
 namespace helium::clients {
 
-struct BranchHealth {
-  TenantTimelineId id;
-  std::string branch_id;
-  std::string branch_name;
-  // False if no endpoint has written to the branch yet. Such a branch has no WAL of its own, so it has no copies.
-  bool has_wal = false;
-  TimelineHealth health;
-  std::map<uint64_t, WalCopy::State> copies{};  // The state of each member's copy, by safekeeper id.
-};
-
-struct StorageHealth {
-  std::map<uint64_t, bool> safekeepers_up;  // By id. Retired safekeepers are left out.
-  std::map<uint64_t, bool> pageservers_up;  // By id.
-  std::vector<BranchHealth> branches;       // Every branch whose creation has finished.
-
-  // Returns true if no safekeeper and no pageserver responds, as after `helium stop`.
-  bool is_all_down() const;
-};
-
 // Never fails: a daemon that does not respond is part of the result. The call blocks for a few seconds if a daemon
 // hangs, and for up to five more while a daemon that lacks committed WAL makes no progress. Safe from any thread.
 StorageHealth check_storage_health(const state::ClusterConfig& config);

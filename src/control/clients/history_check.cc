@@ -1,5 +1,4 @@
 #include "control/clients/history_check.h"
-#include "control/clients/placement/choice.h"
 
 #include <fmt/format.h>
 
@@ -15,15 +14,12 @@
 namespace helium::clients {
 namespace {
 
-constexpr Timeout kTimelineRequestTimeout = std::chrono::seconds(2);  // The same timeout as in pageserver_timeline().
 constexpr Timeout kHistoryRequestTimeout = std::chrono::seconds(10);
 constexpr Timeout kStaleMajorityTimeout = std::chrono::seconds(20);
 constexpr const char* kRestoredStatePage = "See docs/concepts/restored-state.md";
 
 TermHistory committed_history_of(const SafekeeperTimeline& safekeeper) {
-  TermHistory history;
-  for (const TermStart& entry : safekeeper.term_history) history.push_back({entry.term, entry.lsn});
-  return cut_history(history, safekeeper.commit_lsn);
+  return cut_history(safekeeper.term_history, safekeeper.commit_lsn);
 }
 
 // Returns true if `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
@@ -43,10 +39,10 @@ state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, s
 // Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
 bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                              const TenantTimelineId& id) {
-  const std::vector<uint64_t> reachable = reachable_safekeepers(with_only_members(config, members));
+  const std::vector<uint64_t> reachable = reachable_safekeepers(config, members);
   const auto lacks = [&](uint64_t member) {
     if (std::ranges::count(reachable, member) == 0) return false;
-    const Result<std::string> response = get_from_safekeeper(config, member, timeline_path(id));
+    const Result<SafekeeperTimeline> response = query_safekeeper(config, member, id);
     return !response && response.error().code == ErrorCode::kNotFound;
   };
   return static_cast<size_t>(std::ranges::count_if(members, lacks)) > members.size() / 2;
@@ -54,16 +50,13 @@ bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vect
 
 // Like compare_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
 HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                 const state::TimelineConfig& timeline, const PageserverHistory& pageserver,
+                                 const state::TimelineConfig& timeline, const PageserverTimeline& pageserver,
                                  std::span<const SafekeeperTimeline> responses) {
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
     return compare_histories(pageserver, responses);
-  HistoryVerdict verdict;
-  verdict.kind = HistoryVerdict::Kind::kConflict;
-  verdict.commit_lsn = pageserver.known_commit_lsn;
-  verdict.safekeepers_end_lsn = timeline.start_lsn;
+  HistoryVerdict verdict{HistoryVerdict::Kind::kConflict, pageserver.known_commit_lsn, timeline.start_lsn};
   for (const SafekeeperTimeline& each : responses) verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
   return verdict;
 }
@@ -74,7 +67,7 @@ std::string tenant_option(const state::ClusterConfig& config, const TenantId& te
 }
 
 std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant,
-                          const state::TimelineConfig& timeline, const PageserverHistory& pageserver,
+                          const state::TimelineConfig& timeline, const PageserverTimeline& pageserver,
                           const HistoryVerdict& verdict) {
   const std::string end = to_string(verdict.safekeepers_end_lsn), retained_lsn = to_string(pageserver.last_record_lsn);
   const std::string what =
@@ -101,11 +94,12 @@ std::string conflict_text(const state::ClusterConfig& config, const TenantId& te
 }
 
 std::string unregistered_text(const state::ClusterConfig& config, const TenantId& tenant_id,
-                              const nlohmann::json& info) {
-  const std::string id = info.value("timeline_id", ""), ancestor_id = info.value("ancestor_timeline_id", "");
+                              const PageserverTimeline& info) {
+  const std::string id = to_string(info.id);
+  const bool is_broken = info.state == "Broken";
   const state::TenantConfig* tenant = config.find_tenant(tenant_id);
   const state::TimelineConfig* ancestor =
-      tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
+      tenant ? tenant->find_timeline(info.ancestor_id.value_or(TimelineId())) : nullptr;
   std::string hint = "Register its ancestor first, or restore the newest control.db";
   // After a restore or a recovery, the timeline's safekeepers may be gone, and only `adopt` handles that.
   const auto was_restored = [](const state::TenantConfig& each) { return each.assignment >> 32 != 0; };
@@ -116,33 +110,30 @@ std::string unregistered_text(const state::ClusterConfig& config, const TenantId
     hint = fmt::format(
         "Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
         "--ancestor-start-lsn {}{}'",
-        id, ancestor->branch_name, info.value("ancestor_lsn", ""), tenant_option(config, tenant_id));
-  } else if (ancestor_id.empty()) {
+        id, ancestor->branch_name, is_broken ? "" : to_string(info.start_lsn), tenant_option(config, tenant_id));
+  } else if (!info.ancestor_id) {
     hint = tenant != nullptr
                ? "Restore the newest control.db"
                : fmt::format("Register it with 'helium tenant create --tenant-id {} --timeline-id {} --pg-version {}'",
-                             to_string(tenant_id), id, number_field(info, "pg_version"));
+                             to_string(tenant_id), id, info.pg_version);
   }
   return fmt::format(
       "control.db is older than storage: it does not know timeline {} of tenant {}, which has WAL up to {} and "
       "is kept. {}. {}",
-      id, to_string(tenant_id), info.value("last_record_lsn", "an unknown position"), hint, kRestoredStatePage);
+      id, to_string(tenant_id), is_broken ? "an unknown position" : to_string(info.last_record_lsn), hint,
+      kRestoredStatePage);
 }
 
 void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageserver_id, const TenantId& tenant_id,
                             std::vector<std::string>& messages) {
-  const auto list = call_pageserver(config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr,
-                                    kHistoryRequestTimeout);
-  if (!list || !list->is_array()) return;
+  const auto list = decode_response<std::vector<PageserverTimeline>>(call_pageserver(
+      config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr, kHistoryRequestTimeout));
+  if (!list) return;
   const state::TenantConfig* tenant = config.find_tenant(tenant_id);
-  std::set<TimelineId> registered, stored;
-  if (tenant != nullptr)
-    for (const state::TimelineConfig& timeline : tenant->timelines) registered.insert(timeline.id);
-  for (const nlohmann::json& info : *list) {
-    const Result<TimelineId> id = parse_timeline_id(info.value("timeline_id", ""));
-    if (!id) continue;
-    stored.insert(*id);
-    if (!registered.contains(*id)) messages.push_back(unregistered_text(config, tenant_id, info));
+  std::set<TimelineId> stored;
+  for (const PageserverTimeline& info : *list) {
+    stored.insert(info.id);
+    if (!config.find_timeline({tenant_id, info.id})) messages.push_back(unregistered_text(config, tenant_id, info));
   }
   if (tenant == nullptr || tenant->project.is_purging) return;
   for (const state::TimelineConfig& timeline : tenant->timelines) {
@@ -157,35 +148,12 @@ void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageser
 
 }  // namespace
 
-Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const nlohmann::json info,
-                call_pageserver(config, "GET", timeline_path(id), nullptr, kTimelineRequestTimeout));
-  if (info.value("state", "") == "Broken")
-    return fail(ErrorCode::kCorrupt, fmt::format("the pageserver cannot use timeline {}: {}", to_string(id.timeline),
-                                                 info.value("reason", "")));
-  PageserverHistory found;
-  HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
-  found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);
-  found.latest_term = number_field(info, "latest_term");
-  found.has_ingest_error = !info.value("ingest_error", "").empty();
-  for (const nlohmann::json& entry : info.value("term_history", nlohmann::json::array())) {
-    HELIUM_ASSIGN(const Lsn lsn, lsn_field(entry, "lsn"));
-    found.history.push_back({number_field(entry, "term"), lsn});
-  }
-  return found;
-}
-
-HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses) {
+HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
   HistoryVerdict verdict;
   if (responses.empty()) return verdict;
   const auto generation_of = [](const SafekeeperTimeline& each) { return each.membership.generation; };
   const wire::Membership& membership = std::ranges::max_element(responses, {}, generation_of)->membership;
-  std::vector<MemberPosition> positions;
-  for (const SafekeeperTimeline& each : responses) {
-    positions.push_back({each.safekeeper_id, each.log_term, each.flush_lsn, each.commit_lsn, generation_of(each),
-                         each.filling, each.term});
-  }
-  const NowDecision now = decide_now(membership, positions, std::nullopt);
+  const NowDecision now = decide_now(membership, responses, std::nullopt);
   if (now.kind == NowDecision::Kind::kNoMajority) return verdict;
   verdict.safekeepers_end_lsn = now.target.lsn;
   verdict.donor_id = now.donor_id;
@@ -217,7 +185,7 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
                          const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
-  HELIUM_ASSIGN(const PageserverHistory pageserver, pageserver_history(config, id));
+  HELIUM_ASSIGN(const PageserverTimeline pageserver, pageserver_timeline(config, id));
   const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
   if (latest_term != nullptr) {
     *latest_term = pageserver.latest_term;
@@ -256,10 +224,10 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
 
 Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const TenantId& tenant,
                                 const state::TimelineConfig& timeline) {
-  const Result<PageserverHistory> pageserver = pageserver_history(config, {tenant, timeline.id});
+  const Result<PageserverTimeline> pageserver = pageserver_timeline(config, {tenant, timeline.id});
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   if (!pageserver) return fail(pageserver.error());
-  if (pageserver->known_commit_lsn <= now && !pageserver->has_ingest_error) return now;
+  if (pageserver->known_commit_lsn <= now && pageserver->ingest_error.empty()) return now;
   HELIUM_TRY(check_one_history(config, tenant, timeline));
   if (pageserver->known_commit_lsn <= now) return now;
   HELIUM_ASSIGN(const Lsn again, resolve_now(config, tenant, with_assumed_members(config, timeline)));
@@ -271,24 +239,23 @@ Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const Tenant
 
 std::string describe_unregistered_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
   if (config.find_timeline(id) != nullptr) return "";
-  const auto info = call_pageserver(config, "GET", timeline_path(id), nullptr, kHistoryRequestTimeout);
-  return info && info->is_object() ? unregistered_text(config, id.tenant, *info) : "";
+  const auto info = decode_response<PageserverTimeline>(
+      call_pageserver(config, "GET", timeline_path(id), nullptr, kHistoryRequestTimeout));
+  return info ? unregistered_text(config, id.tenant, *info) : "";
 }
 
 std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& config) {
   std::vector<std::string> messages;
   for (const state::PageserverConfig& pageserver : config.pageservers) {
     if (!check_pageserver(config, pageserver.id)) continue;
-    const auto tenants = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout);
-    for (const nlohmann::json& info : tenants.value_or(nlohmann::json::array())) {
-      const Result<TenantId> id = parse_tenant_id(info.value("id", ""));
-      if (!id) continue;
-      const state::TenantConfig* tenant = config.find_tenant(*id);
+    const auto tenants = decode_response<std::vector<PageserverTenant>>(
+        call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout));
+    for (const auto& [id, state, reason] : tenants.value_or(std::vector<PageserverTenant>())) {
+      const state::TenantConfig* tenant = config.find_tenant(id);
       // The comparison would load a tenant that the pageserver has not needed since its start.
-      const std::string state = info.value("state", "");
       if (state != "Active" && (state != "Unloaded" || tenant != nullptr)) continue;
       if (tenant == nullptr || tenant->pageserver == pageserver.id)
-        compare_timeline_lists(config, pageserver.id, *id, messages);
+        compare_timeline_lists(config, pageserver.id, id, messages);
     }
   }
   return messages;
@@ -298,7 +265,7 @@ std::string describe_history_conflict(const state::ClusterConfig& config, const 
                                       const state::TimelineConfig& timeline) {
   if (timeline.branch.is_history()) return "";
   const TenantTimelineId id{tenant, timeline.id};
-  const Result<PageserverHistory> pageserver = pageserver_history(config, id);
+  const Result<PageserverTimeline> pageserver = pageserver_timeline(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   const HistoryVerdict verdict =

@@ -14,19 +14,6 @@
 
 namespace helium::clients {
 
-// What the pageserver knows about a timeline's WAL.
-struct PageserverHistory {
-  Lsn last_record_lsn;
-  // The highest LSN that the pageserver knows to be committed. It exceeds last_record_lsn if a branch point or data in
-  // the object store proves that later WAL was committed.
-  Lsn known_commit_lsn;
-  TermHistory history;
-  uint64_t latest_term = 0;
-  bool has_ingest_error = false;
-};
-// Fetches the timeline's history from the pageserver. Returns the pageserver's errors, such as kNotFound.
-Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config, const TenantTimelineId& id);
-
 struct HistoryVerdict {
   enum class Kind {
     kConsistent,     // Also used if too few safekeepers responded to decide.
@@ -42,7 +29,7 @@ struct HistoryVerdict {
 // Decides whether the safekeepers' WAL (`responses`) agrees with what the pageserver knows to be committed. Does no
 // I/O. The pageserver must have been queried before the safekeepers, because otherwise ongoing commits could make it
 // seem ahead of them.
-HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses);
+HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses);
 
 // Checks that the next election on the timeline would keep all committed WAL. If a majority of the safekeepers lacks
 // WAL that another safekeeper has, it first makes them catch up. Returns kExists with recovery instructions if

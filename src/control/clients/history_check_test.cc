@@ -29,7 +29,10 @@ Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<M
     response.commit_lsn = Lsn(log.commit);
     for (const TermSwitch& entry : log.history) response.term_history.push_back({entry.term, entry.lsn});
   }
-  return compare_histories({Lsn(ingested), Lsn(std::max(ingested, known)), history}, responses).kind;
+  return compare_histories(
+             {.last_record_lsn = Lsn(ingested), .known_commit_lsn = Lsn(std::max(ingested, known)), .history = history},
+             responses)
+      .kind;
 }
 
 const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}},

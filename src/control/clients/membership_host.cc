@@ -13,6 +13,8 @@
 #include "common/wire/membership_json.h"
 #include "common/base/text/json.h"
 #include "common/state/notice.h"
+#include "control/clients/storage_api.h"
+#include "common/base/check.h"
 
 namespace helium::clients {
 namespace {
@@ -31,6 +33,8 @@ struct Call {
   HostPort server;
   std::string method, path, body;
   Timeout timeout = kResponseTimeout;
+
+  Result<std::string> send() const { return http::expect_ok(http::request(server, method, path, body, timeout)); }
 };
 
 struct Response {
@@ -97,12 +101,12 @@ class MembershipChangeRunner {
         ++outstanding;
       }
       ++sent_count;
+      std::thread sender(perform, mailbox_, calls_for(request), request.to.id);
       if (failpoint_is_set(Failpoint::kChangeDiesAfterMessages)) {
-        perform(mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request));
+        sender.join();
         hit_failpoint(Failpoint::kChangeDiesAfterMessages);
       } else {
-        std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request))
-            .detach();
+        sender.detach();
       }
     }
     MutexLock lock(mailbox_->mutex);
@@ -137,13 +141,10 @@ class MembershipChangeRunner {
     }
   }
 
-  static void perform(const std::shared_ptr<Mailbox>& mailbox, const Call& call, uint64_t to, bool is_delete,
-                      const std::optional<Call>& follow_up_call) {
-    Response response{.from = to, .is_delete = is_delete};
-    response.body = http::expect_ok(http::request(call.server, call.method, call.path, call.body, call.timeout));
-    if (follow_up_call)
-      response.body = http::expect_ok(http::request(follow_up_call->server, follow_up_call->method,
-                                                    follow_up_call->path, "", follow_up_call->timeout));
+  // Sends the calls in order, and delivers the response to the last one.
+  static void perform(const std::shared_ptr<Mailbox>& mailbox, const std::vector<Call>& calls, uint64_t to) {
+    Response response{.from = to, .is_delete = calls.back().method == "DELETE"};
+    for (const Call& call : calls) response.body = call.send();
     const MutexLock lock(mailbox->mutex);
     mailbox->responses.push_back(std::move(response));
     --mailbox->outstanding[to];
@@ -151,50 +152,27 @@ class MembershipChangeRunner {
   }
 
   // -- Mapping messages to HTTP --
-  static bool is_delete(const MembershipChange::Request& request) {
-    return std::holds_alternative<MembershipChange::Delete>(request.message);
-  }
-  HostPort address_of(const wire::Member& member) const {
-    const state::SafekeeperConfig* known = config_.find_safekeeper(member.id);
-    return known ? config_.direct_address(*known).http() : HostPort{member.host, member.http_port};
-  }
-  std::string path(const char* what = "") const {
-    return fmt::format("/v1/tenant/{}/timeline/{}{}", to_string(id_.tenant), to_string(id_.timeline), what);
-  }
-  Call membership_query(const wire::Member& member) const {
-    return {address_of(member), "GET", path("/membership"), ""};
-  }
-  // Returns the request to send after `request`, if any. A catch-up request is followed by a membership query, because
-  // its own response does not contain the membership that MembershipChange expects.
-  std::optional<Call> follow_up(const MembershipChange::Request& request) const {
-    if (!std::holds_alternative<MembershipChange::CatchUp>(request.message)) return std::nullopt;
-    return membership_query(request.to);
-  }
-
-  Call call_of(const MembershipChange::Request& request) const {
-    struct Visitor {
-      const MembershipChangeRunner& host;
-      const wire::Member& to;
-      Call post(const char* what, std::string body) const {
-        return {host.address_of(to), "POST", host.path(what), std::move(body)};
-      }
-      Call operator()(const MembershipChange::GetState&) const { return host.membership_query(to); }
-      Call operator()(const wire::PrepareRequest& m) const { return post("/membership/prepare", wire::encode_json(m)); }
-      Call operator()(const wire::AcceptRequest& m) const { return post("/membership/accept", wire::encode_json(m)); }
-      Call operator()(const wire::FillRequest& m) const { return post("/membership/fill", wire::encode_json(m)); }
-      Call operator()(const MembershipChange::Create& m) const {
-        return {host.address_of(to), "POST", "/v1/tenant/timeline", host.create_body(m.request)};
-      }
-      Call operator()(const MembershipChange::CatchUp& m) const {
-        Call call = post("/catch_up", host.catch_up_body(m));
-        call.timeout = kCatchUpTimeout;
-        return call;
-      }
-      Call operator()(const MembershipChange::Delete& request) const {
-        return {host.address_of(to), "DELETE", fmt::format("{}?generation={}", host.path(), request.generation), ""};
-      }
-    };
-    return std::visit(Visitor{*this, request.to}, request.message);
+  std::vector<Call> calls_for(const MembershipChange::Request& request) const {
+    const state::SafekeeperConfig* known = config_.find_safekeeper(request.to.id);
+    const HostPort server =
+        known ? config_.direct_address(*known).http() : HostPort{request.to.host, request.to.http_port};
+    const std::string path = timeline_path(id_);
+    const Call query{server, "GET", path + "/membership"};
+    if (const auto* prepare = std::get_if<wire::PrepareRequest>(&request.message))
+      return {Call{server, "POST", path + "/membership/prepare", wire::encode_json(*prepare)}};
+    if (const auto* accept = std::get_if<wire::AcceptRequest>(&request.message))
+      return {Call{server, "POST", path + "/membership/accept", wire::encode_json(*accept)}};
+    if (const auto* fill = std::get_if<wire::FillRequest>(&request.message))
+      return {Call{server, "POST", path + "/membership/fill", wire::encode_json(*fill)}};
+    if (const auto* create = std::get_if<MembershipChange::Create>(&request.message))
+      return {Call{server, "POST", "/v1/tenant/timeline", create_body(create->request)}};
+    if (const auto* remove = std::get_if<MembershipChange::Delete>(&request.message))
+      return {Call{server, "DELETE", fmt::format("{}?generation={}", path, remove->generation)}};
+    // The response to a catch-up request lacks the membership that MembershipChange expects, so a query follows it.
+    if (const auto* catch_up = std::get_if<MembershipChange::CatchUp>(&request.message))
+      return {Call{server, "POST", path + "/catch_up", catch_up_body(*catch_up), kCatchUpTimeout}, query};
+    CHECK(std::holds_alternative<MembershipChange::GetState>(request.message));
+    return {query};
   }
   std::string create_body(const wire::AcceptRequest& request) const {
     json body = parse_json(wire::encode_json(request));
@@ -206,15 +184,11 @@ class MembershipChangeRunner {
     return body.dump();
   }
   std::string catch_up_body(const MembershipChange::CatchUp& request) const {
-    json history = json::array();
-    for (const TermSwitch& entry : request.history) {
-      history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
-    }
     return json{{"peer", to_string(HostPort{auth::safekeeper_host(request.donor.id, request.donor.host),
                                             request.donor.pg_port})},
                 {"generation", request.generation},
                 {"log_term", request.log_term},
-                {"term_history", std::move(history)},
+                {"term_history", request.history},
                 {"upto_lsn", to_string(request.upto_lsn)}}
         .dump();
   }
@@ -260,12 +234,9 @@ class MembershipChangeRunner {
 }  // namespace
 
 std::vector<wire::Member> known_members(const state::ClusterConfig& config) {
-  std::vector<wire::Member> members;
-  for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
-    const state::SafekeeperAddress address = config.advertised_address(safekeeper);
-    members.push_back({safekeeper.id, address.host, address.pg_port, address.http_port});
-  }
-  return members;
+  std::vector<uint64_t> ids;
+  for (const state::SafekeeperConfig& each : config.safekeepers) ids.push_back(each.id);
+  return config.as_members(ids);
 }
 
 Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,

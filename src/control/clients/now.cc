@@ -22,7 +22,7 @@ constexpr auto kCatchUpAfter = std::chrono::milliseconds(30);
 constexpr auto kPollInterval = std::chrono::milliseconds(3);
 constexpr auto kChangeGrace = std::chrono::seconds(3);
 
-bool has_target(const MemberPosition& member, const NowTarget& target) {
+bool has_target(const SafekeeperTimeline& member, const NowTarget& target) {
   return member.log_term == target.log_term && member.flush_lsn >= target.lsn;
 }
 
@@ -38,26 +38,20 @@ void request_catch_up(const state::ClusterConfig& config, const TenantTimelineId
 
 }  // namespace
 
-NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> responses,
+NowDecision decide_now(const wire::Membership& membership, std::span<const SafekeeperTimeline> responses,
                        std::optional<NowTarget> previous_target) {
-  std::vector<MemberPosition> members;
+  std::vector<SafekeeperTimeline> members;
   std::set<uint64_t> ids;
-  for (const MemberPosition& response : responses) {
-    if (response.generation != membership.generation || response.filling) continue;
+  for (const SafekeeperTimeline& response : responses) {
+    if (response.membership.generation != membership.generation || response.filling) continue;
     members.push_back(response);
     ids.insert(response.safekeeper_id);
   }
   NowDecision decision;
   if (!is_quorum(membership, ids)) return decision;
 
-  for (const MemberPosition& member : members) {
-    decision.target.log_term = std::max(decision.target.log_term, member.log_term);
-  }
-  for (const MemberPosition& member : members) {
-    if (member.log_term == decision.target.log_term) {
-      decision.target.lsn = std::max(decision.target.lsn, member.flush_lsn);
-    }
-  }
+  for (const SafekeeperTimeline& member : members)
+    decision.target = std::max(decision.target, NowTarget{member.log_term, member.flush_lsn});
   // While the highest log term is unchanged, do not raise the target LSN above that of the previous poll, or a busy
   // timeline would never reach it. The target may fall, though: if the only safekeeper that had it no longer responds,
   // then that WAL was never acknowledged.
@@ -66,7 +60,7 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
 
   std::set<uint64_t> members_with_target;
   bool is_known_committed = false;
-  for (const MemberPosition& member : members) {
+  for (const SafekeeperTimeline& member : members) {
     if (has_target(member, decision.target)) {
       if (counts_without_proposer(member.term, member.log_term)) members_with_target.insert(member.safekeeper_id);
       decision.donor_id = member.safekeeper_id;
@@ -96,11 +90,8 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
   for (bool is_first = true;; is_first = false) {  // The first round queries only a majority, which usually agrees.
     const std::vector<SafekeeperTimeline> responses =
         is_first ? query_first_majority(config, ids, id) : query_safekeepers(config, ids, id);
-    std::vector<MemberPosition> positions;
     for (const SafekeeperTimeline& response : responses) {
       if (response.membership.generation > membership.generation) membership = response.membership;
-      positions.push_back({response.safekeeper_id, response.log_term, response.flush_lsn, response.commit_lsn,
-                           response.membership.generation, response.filling, response.term});
     }
     bool is_changing = membership.is_joint();
     for (const wire::Member& member : wire::all_members(membership)) {
@@ -108,7 +99,7 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
       ids.push_back(member.id);
       is_changing = true;
     }
-    const NowDecision decision = decide_now(membership, positions, previous_target);
+    const NowDecision decision = decide_now(membership, responses, previous_target);
     if (decision.kind == NowDecision::Kind::kResolved) return decision.target.lsn;
     if (is_first) continue;
     if (decision.kind == NowDecision::Kind::kNoMajority) {

@@ -24,23 +24,14 @@
 #include "common/base/lsn.h"
 #include "common/base/result.h"
 #include "common/wire/membership.h"
+#include "control/clients/storage_api.h"
 
 namespace helium::clients {
-
-struct MemberPosition {
-  uint64_t safekeeper_id = 0;
-  uint64_t log_term = 0;  // The term that flush_lsn belongs to.
-  Lsn flush_lsn;
-  Lsn commit_lsn;
-  uint32_t generation = 1;
-  bool filling = false;
-  uint64_t term = 0;  // The highest election term in which the safekeeper has promised to reject earlier terms.
-};
 
 struct NowTarget {
   uint64_t log_term = 0;
   Lsn lsn;
-  friend bool operator==(const NowTarget&, const NowTarget&) = default;
+  friend auto operator<=>(const NowTarget&, const NowTarget&) = default;
 };
 
 struct NowDecision {
@@ -52,7 +43,7 @@ struct NowDecision {
 };
 
 // Evaluates the responses of one round, without any I/O. `previous_target` is the previous round's target, if any.
-NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> responses,
+NowDecision decide_now(const wire::Membership& membership, std::span<const SafekeeperTimeline> responses,
                        std::optional<NowTarget> previous_target);
 
 // Returns the end of all acknowledged WAL of the timeline. Polls the safekeepers, and makes lagging ones catch up,

@@ -13,10 +13,10 @@ namespace {
 
 using Kind = NowDecision::Kind;
 
-MemberPosition at(uint64_t id, uint64_t log_term, uint64_t flush, uint64_t commit = 0) {
-  return {id, log_term, Lsn(flush), Lsn(commit), 1, false, log_term};
+SafekeeperTimeline at(uint64_t id, uint64_t log_term, uint64_t flush, uint64_t commit = 0) {
+  return {id, log_term, Lsn(flush), Lsn(commit), {}, {}, false, log_term};
 }
-NowDecision decide(size_t members, std::vector<MemberPosition> responses,
+NowDecision decide(size_t members, std::vector<SafekeeperTimeline> responses,
                    std::optional<NowTarget> previous_target = {}) {
   wire::Membership membership;
   for (uint64_t id = 1; id <= members; ++id) membership.members.push_back({id, "host", 1, 1});
@@ -90,13 +90,13 @@ TEST(DecideNow, TargetThatNoMemberHasIsLowered) {
 TEST(DecideNow, InAJointMembershipBothHalvesCount) {
   wire::Membership joint{
       2, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {{1, "", 0, 0}, {4, "", 0, 0}, {5, "", 0, 0}}, {}};
-  std::vector<MemberPosition> responses{at(1, 5, 100), at(2, 5, 100), at(3, 5, 100)};
-  for (MemberPosition& response : responses) response.generation = 2;
+  std::vector<SafekeeperTimeline> responses{at(1, 5, 100), at(2, 5, 100), at(3, 5, 100)};
+  for (SafekeeperTimeline& response : responses) response.membership.generation = 2;
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority);
   responses.push_back(at(4, 5, 100));
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority)
       << "a response from another generation must not count";
-  responses.back().generation = 2;
+  responses.back().membership.generation = 2;
   responses.back().filling = true;
   EXPECT_EQ(decide_now(joint, responses, {}).kind, Kind::kNoMajority)
       << "a new member that is still copying WAL must not count";
@@ -113,8 +113,8 @@ TEST(DecideNow, InAJointMembershipBothHalvesCount) {
 TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
   wire::Membership stable{
       3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};
-  std::vector<MemberPosition> responses{at(1, 5, 100), at(4, 5, 100)};
-  for (MemberPosition& response : responses) response.generation = 3;
+  std::vector<SafekeeperTimeline> responses{at(1, 5, 100), at(4, 5, 100)};
+  for (SafekeeperTimeline& response : responses) response.membership.generation = 3;
   EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kResolved);
   responses.back().term = 6;
   EXPECT_EQ(decide_now(stable, responses, {}).kind, Kind::kWait);
@@ -127,19 +127,19 @@ TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
 // position counts as acknowledged when two members hold it in the same log term. The result must cover every
 // acknowledged position of the highest term that acknowledged any, and must itself be held by a majority.
 TEST(DecideNow, IsRightForEverySmallCluster) {
-  std::vector<MemberPosition> states;
+  std::vector<SafekeeperTimeline> states;
   for (uint64_t term = 1; term <= 2; ++term) {
     for (uint64_t lsn = 1; lsn <= 3; ++lsn) states.push_back(at(0, term, lsn));
   }
   int resolved = 0;
-  for (const MemberPosition& a : states) {
-    for (const MemberPosition& b : states) {
-      for (const MemberPosition& c : states) {
-        std::vector<MemberPosition> all{a, b, c};
+  for (const SafekeeperTimeline& a : states) {
+    for (const SafekeeperTimeline& b : states) {
+      for (const SafekeeperTimeline& c : states) {
+        std::vector<SafekeeperTimeline> all{a, b, c};
         for (size_t i = 0; i < all.size(); ++i) all[i].safekeeper_id = i + 1;
         for (size_t unresponsive = 0; unresponsive <= 3; ++unresponsive) {
-          std::vector<MemberPosition> responses;
-          for (const MemberPosition& member : all) {
+          std::vector<SafekeeperTimeline> responses;
+          for (const SafekeeperTimeline& member : all) {
             if (member.safekeeper_id != unresponsive) responses.push_back(member);
           }
           const NowDecision decision = decide(3, responses);

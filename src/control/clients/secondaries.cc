@@ -10,8 +10,7 @@ constexpr Timeout kSecondaryTimeout = std::chrono::seconds(5);
 
 Status send_secondary_order(const state::ClusterConfig& config, uint64_t pageserver, std::string_view method,
                             const std::string& path) {
-  HELIUM_TRY(call_pageserver(config, pageserver, method, path, nullptr, kSecondaryTimeout));
-  return {};
+  return without_value(call_pageserver(config, pageserver, method, path, nullptr, kSecondaryTimeout));
 }
 
 }  // namespace
@@ -21,11 +20,7 @@ Result<PageserverSecondaries> list_secondaries(const state::ClusterConfig& confi
                 call_pageserver(config, pageserver, "GET", "/v1/secondary", nullptr, kSecondaryTimeout));
   PageserverSecondaries list;
   try {
-    for (const nlohmann::json& item : response.at("secondaries")) {
-      HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(item.at("tenant_id").get<std::string>()));
-      list.secondaries.push_back({tenant, item.value("is_warm", false), number_field(item, "wanted_bytes"),
-                                  number_field(item, "resident_bytes"), item.value("error", "")});
-    }
+    response.at("secondaries").get_to(list.secondaries);
     for (const nlohmann::json& item : response.at("heat_maps")) {
       HELIUM_ASSIGN(list.heat_maps.emplace_back(), parse_tenant_id(item.get<std::string>()));
     }

@@ -20,6 +20,7 @@ struct Secondary {
   uint64_t resident_bytes = 0;  // The part of it that is on the secondary's disk.
   std::string error;            // The error of the latest download, or empty.
 };
+HELIUM_FIELDS(Secondary, (tenant_id, tenant), is_warm, wanted_bytes, resident_bytes, error)
 
 struct PageserverSecondaries {
   std::vector<Secondary> secondaries;

@@ -17,6 +17,9 @@
 #include "common/state/notice.h"
 
 namespace helium::clients {
+
+HELIUM_FIELDS(SafekeeperTimeline, log_term, flush_lsn, commit_lsn, term_history, filling, term)
+
 namespace {
 
 using nlohmann::json;
@@ -54,62 +57,28 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
   return parsed;
 }
 
+Result<const state::SafekeeperConfig*> require_safekeeper(const state::ClusterConfig& config, uint64_t id) {
+  if (const state::SafekeeperConfig* found = config.find_safekeeper(id)) return found;
+  return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", id));
+}
+
 Result<json> call_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, std::string_view method,
                              const std::string& path, const json& body, Timeout timeout) {
-  const state::SafekeeperConfig* safekeeper = config.find_safekeeper(safekeeper_id);
-  if (safekeeper == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", safekeeper_id));
+  HELIUM_ASSIGN(const state::SafekeeperConfig* safekeeper, require_safekeeper(config, safekeeper_id));
   return call(config.direct_address(*safekeeper).http(), fmt::format("safekeeper {}", safekeeper_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout);
 }
 
-std::string text_or_empty(const json& object, const char* name) {
-  return wire::json_field<std::string>(object, name).value_or("");
-}
-
 Result<PageserverTimeline> decode_timeline(const json& response) {
-  PageserverTimeline timeline;
-  if (!response.is_object() || !response.contains("timeline_id") || !response["timeline_id"].is_string()) {
-    return fail(ErrorCode::kInvalid, "the pageserver's response has no timeline_id");
-  }
-  HELIUM_ASSIGN(timeline.id, parse_timeline_id(response["timeline_id"].get<std::string>()));
-  if (response.value("state", "") == "Broken")
-    return fail(ErrorCode::kCorrupt, fmt::format("the pageserver cannot use timeline {}: {}", to_string(timeline.id),
-                                                 response.value("reason", "it is broken")));
-  const bool is_branch = response.contains("ancestor_timeline_id") && response["ancestor_timeline_id"].is_string();
-  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(response, is_branch ? "ancestor_lsn" : "initdb_lsn"));
-  HELIUM_ASSIGN(timeline.last_record_lsn, lsn_field(response, "last_record_lsn"));
-  HELIUM_ASSIGN(timeline.readable_lsn, lsn_field(response, "readable_lsn"));
-  HELIUM_ASSIGN(timeline.disk_consistent_lsn, lsn_field(response, "disk_consistent_lsn"));
-  timeline.ingest_error = response.value("ingest_error", "");
-  if (response.contains("system_identifier") && response["system_identifier"].is_string()) {
-    timeline.system_id = response["system_identifier"].get<std::string>();
-  }
+  HELIUM_ASSIGN(PageserverTimeline timeline, decode_response<PageserverTimeline>(response, {"timeline_id"}));
+  if (timeline.state == "Broken")
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("the pageserver cannot use timeline {}: {}", to_string(timeline.id), timeline.reason));
+  for (const char* key :
+       {timeline.ancestor_id ? "ancestor_lsn" : "initdb_lsn", "last_record_lsn", "readable_lsn", "disk_consistent_lsn"})
+    HELIUM_TRY(lsn_field(response, key));
+  if (!response.contains("known_commit_lsn")) timeline.known_commit_lsn = timeline.last_record_lsn;
   return timeline;
-}
-
-Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, const json& response) {
-  if (!response.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's response is not a JSON object");
-  SafekeeperTimeline timeline;
-  timeline.safekeeper_id = safekeeper_id;
-  timeline.log_term = number_field(response, "log_term");
-  HELIUM_ASSIGN(timeline.flush_lsn, lsn_field(response, "flush_lsn"));
-  HELIUM_ASSIGN(timeline.commit_lsn, lsn_field(response, "commit_lsn"));
-  HELIUM_ASSIGN(timeline.membership, wire::decode_membership_json(response.value("membership", json()).dump()));
-  timeline.filling = response.value("filling", false);
-  timeline.term = response.value("term", uint64_t{0});
-  if (response.contains("term_history") && response["term_history"].is_array()) {
-    for (const json& entry : response["term_history"]) {
-      HELIUM_ASSIGN(const Lsn lsn, lsn_field(entry, "lsn"));
-      timeline.term_history.push_back({number_field(entry, "term"), lsn});
-    }
-  }
-  return timeline;
-}
-
-Result<SafekeeperTimeline> query_safekeeper_timeline(const state::ClusterConfig& config, uint64_t member,
-                                                     const TenantTimelineId& id, Timeout timeout) {
-  HELIUM_ASSIGN(const json response, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
-  return decode_safekeeper_timeline(member, response);
 }
 
 // Creates a timeline. If it already exists, or a request from an interrupted command is still creating it, that
@@ -118,14 +87,12 @@ Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, c
                                            const json& request) {
   const auto deadline = std::chrono::steady_clock::now() + kCreateTimeout;
   while (true) {
-    const Result<json> response =
-        call_pageserver(config, "POST", fmt::format("/v1/tenant/{}/timeline", to_string(id.tenant)), request);
+    const Result<json> response = call_pageserver(config, "POST", tenant_path(id.tenant) + "/timeline", request);
     if (response) return decode_timeline(*response);
     if (response.error().code != ErrorCode::kExists) return fail(response.error());
-    const Result<json> present = call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout);
-    if (present) return decode_timeline(*present);
-    if (present.error().code != ErrorCode::kNotFound || std::chrono::steady_clock::now() >= deadline)
-      return fail(present.error());
+    Result<PageserverTimeline> present = pageserver_timeline(config, id);
+    if (present || present.error().code != ErrorCode::kNotFound || std::chrono::steady_clock::now() >= deadline)
+      return present;
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
 }
@@ -195,28 +162,25 @@ uint64_t number_field(const json& object, const char* name) {
 }
 
 Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id) {
-  const Result<json> response =
-      call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
-  if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
-  return {};
+  return without_value(
+      unless_missing(call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout)));
 }
 
 std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfig& config) {
   std::map<TenantId, TenantProblem> problems;
   for (const state::PageserverConfig& pageserver : config.pageservers) {
-    const Result<json> list = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kQuickTimeout);
-    if (!list || !list->is_array()) continue;
+    const auto list = decode_response<std::vector<PageserverTenant>>(
+        call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kQuickTimeout));
+    if (!list) continue;
     for (const state::TenantConfig& tenant : config.tenants) {
       if (tenant.pageserver != pageserver.id || tenant.timelines.empty() || tenant.timelines.front().creation) continue;
       problems[tenant.id] = {"detached", "the pageserver does not have it. Run 'helium tenant attach' to load it "
                                          "from the object store"};
     }
-    for (const json& item : *list) {
-      const auto id = parse_tenant_id(text_or_empty(item, "id"));
-      if (!id || config.pageserver_of(*id).id != pageserver.id) continue;
-      problems[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached",
-                       text_or_empty(item, "reason")};
-      if (problems[*id].reason.empty()) problems.erase(*id);
+    for (const auto& [id, state, reason] : *list) {
+      if (config.pageserver_of(id).id != pageserver.id) continue;
+      problems[id] = {state == "Broken" ? "broken" : "unattached", reason};
+      if (reason.empty()) problems.erase(id);
     }
   }
   for (const state::TenantConfig& tenant : config.tenants) {
@@ -230,11 +194,11 @@ std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfi
 
 InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, const TenantId& tenant) {
   InactiveTimelines found;
-  for (const json& item :
-       call_pageserver(config, "GET", tenant_path(tenant) + "/timeline", nullptr, kQuickTimeout).value_or(json())) {
-    const std::string id = text_or_empty(item, "timeline_id");
-    if (const std::string reason = text_or_empty(item, "reason"); !reason.empty()) found.broken[id] = reason;
-    if (item.contains("is_archived") && item["is_archived"] == true) found.archived.insert(id);
+  const auto list = decode_response<std::vector<PageserverTimeline>>(
+      call_pageserver(config, "GET", tenant_path(tenant) + "/timeline", nullptr, kQuickTimeout));
+  for (const PageserverTimeline& each : list.value_or(std::vector<PageserverTimeline>())) {
+    if (!each.reason.empty()) found.broken[to_string(each.id)] = each.reason;
+    if (each.is_archived) found.archived.insert(to_string(each.id));
   }
   return found;
 }
@@ -265,21 +229,16 @@ Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::opti
   return fail(std::move(reason));
 }
 
-Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant) {
-  const Result<json> response = call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant",
-                                                {{"new_tenant_id", to_string(tenant)}});
-  if (response || response.error().code == ErrorCode::kExists) return {};
-  return fail(response.error());
-}
-
-Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                                const state::InitdbOptions& options) {
-  json request{{"new_timeline_id", to_string(id.timeline)}, {"pg_version", options.pg_version}};
-  if (options.data_checksums) request["data_checksums"] = *options.data_checksums;
+Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantId& tenant,
+                                                const state::TimelineConfig& root) {
+  const Result<json> created = call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant",
+                                               {{"new_tenant_id", to_string(tenant)}});
+  if (!created && created.error().code != ErrorCode::kExists) return fail(created.error());
+  json request{{"new_timeline_id", to_string(root.id)}, {"pg_version", root.pg_version}};
+  if (root.creation->data_checksums) request["data_checksums"] = *root.creation->data_checksums;
   // Only a project of the API starts with a database and its owner.
-  if (const state::TimelineConfig* root = config.find_timeline(id); root != nullptr && root->awaits_catalog)
-    request["from_template"] = true;
-  return create_timeline(config, id, request);
+  if (root.awaits_catalog) request["from_template"] = true;
+  return create_timeline(config, {tenant, root.id}, request);
 }
 
 Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
@@ -298,50 +257,32 @@ Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& confi
   return decode_timeline(response);
 }
 
-Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                       const std::string& body) {
-  HELIUM_ASSIGN(const json response, call_pageserver(config, "POST", timeline_path(id) + "/verify", parse_json(body)));
-  return response.dump();
-}
-
-Result<std::string> verification_state(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const json response, call_pageserver(config, "GET", timeline_path(id) + "/verify"));
-  return response.dump();
-}
-
-Status cancel_verification(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN([[maybe_unused]] const json response, call_pageserver(config, "DELETE", timeline_path(id) + "/verify"));
-  return {};
-}
-
 Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
   const state::WaitNotice notice("the pageserver to check that all the WAL can be read");
-  HELIUM_ASSIGN([[maybe_unused]] const json response,
-                call_pageserver(config, "POST", timeline_path(id) + "/rebuild", parse_json(body), kBulkTimeout));
-  return {};
+  return without_value(call_pageserver(config, "POST", timeline_path(id) + "/rebuild", parse_json(body), kBulkTimeout));
 }
 
-std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config) {
-  return query_in_parallel<uint64_t>(
-      config.active_safekeepers(), [config = config.only_safekeepers()](uint64_t id) -> Result<uint64_t> {
-        HELIUM_ASSIGN([[maybe_unused]] const json response,
-                      call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
-        return id;
-      });
+std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config, std::vector<uint64_t> members) {
+  if (members.empty()) members = config.active_safekeepers();
+  return query_in_parallel<uint64_t>(members, [config = config.only_safekeepers()](uint64_t id) -> Result<uint64_t> {
+    HELIUM_TRY(get_json_from_safekeeper(config, id, "/v1/status"));
+    return id;
+  });
 }
 
-Status check_safekeeper_majority(const state::ClusterConfig& config) {
-  const std::vector<uint64_t> reachable = reachable_safekeepers(config);
-  if (reachable.size() > config.active_safekeepers().size() / 2) return {};
+Status check_safekeeper_majority(const state::ClusterConfig& config, std::vector<uint64_t> members) {
+  const std::vector<uint64_t> reachable = reachable_safekeepers(config, members);
   // On several machines, a new timeline has three members, however many safekeepers there are.
-  if (config.has_network() && reachable.size() >= 2) return {};
+  if (members.empty() && config.has_network() && reachable.size() >= 2) return {};
+  if (members.empty()) members = config.active_safekeepers();
+  if (reachable.size() > members.size() / 2) return {};
   std::vector<std::string> unresponsive;
-  for (const uint64_t id : config.active_safekeepers()) {
+  for (const uint64_t id : members) {
     if (std::ranges::find(reachable, id) == reachable.end()) unresponsive.push_back(std::to_string(id));
   }
   return fail(ErrorCode::kUnavailable,
               fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})",
-                          reachable.size(), config.active_safekeepers().size(), state::join_names(unresponsive)),
+                          reachable.size(), members.size(), state::join_names(unresponsive)),
               "Start them with 'helium start'.");
 }
 
@@ -349,33 +290,32 @@ Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekee
                             const state::TimelineConfig& timeline) {
   // Check first that the safekeeper responds. Otherwise the creation could block for long, and could take effect after
   // the caller has given up on it.
-  HELIUM_ASSIGN([[maybe_unused]] const json status,
-                call_safekeeper(config, safekeeper_id, "GET", "/v1/status", nullptr, kQuickTimeout));
-  json members = json::array();
-  for (const uint64_t id : timeline.members) {
-    const state::SafekeeperConfig* member = config.find_safekeeper(id);
-    if (member == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", id));
-    const state::SafekeeperAddress address = config.advertised_address(*member);
-    members.push_back(
-        {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
-  }
+  HELIUM_TRY(get_json_from_safekeeper(config, safekeeper_id, "/v1/status"));
+  for (const uint64_t id : timeline.members) HELIUM_TRY(require_safekeeper(config, id));
   const json body{{"tenant_id", to_string(tenant)},
                   {"timeline_id", to_string(timeline.id)},
                   {"pg_version", timeline.pg_version},
                   {"system_id", timeline.system_id},
                   {"start_lsn", to_string(timeline.start_lsn)},
-                  {"members", std::move(members)},
+                  {"members", config.as_members(timeline.members)},
                   {"generation", timeline.generation}};
-  HELIUM_ASSIGN([[maybe_unused]] const json response,
-                call_safekeeper(config, safekeeper_id, "POST", "/v1/tenant/timeline", body, kCreateTimeout));
-  return {};
+  return without_value(call_safekeeper(config, safekeeper_id, "POST", "/v1/tenant/timeline", body, kCreateTimeout));
+}
+
+Result<SafekeeperTimeline> query_safekeeper(const state::ClusterConfig& config, uint64_t member,
+                                            const TenantTimelineId& id, Timeout timeout) {
+  HELIUM_ASSIGN(json response, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
+  HELIUM_ASSIGN(auto timeline, decode_response<SafekeeperTimeline>(response, {"flush_lsn", "commit_lsn"}));
+  HELIUM_ASSIGN(timeline.membership, wire::decode_membership_json(response["membership"].dump()));
+  timeline.safekeeper_id = member;
+  return timeline;
 }
 
 std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config,
                                                      const std::vector<uint64_t>& members, const TenantTimelineId& id) {
   std::vector<SafekeeperTimeline> responses;
   for (const uint64_t member : std::span(members).first(std::min(members.size(), members.size() / 2 + 1))) {
-    const Result<SafekeeperTimeline> response = query_safekeeper_timeline(config, member, id, kStragglerGrace);
+    const Result<SafekeeperTimeline> response = query_safekeeper(config, member, id, kStragglerGrace);
     if (!response) break;
     responses.push_back(*response);
   }
@@ -385,7 +325,7 @@ std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig&
 std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config,
                                                   const std::vector<uint64_t>& members, const TenantTimelineId& id) {
   return query_in_parallel<SafekeeperTimeline>(members, [config = config.only_safekeepers(), id](uint64_t member) {
-    return query_safekeeper_timeline(config, member, id, kQuickTimeout);
+    return query_safekeeper(config, member, id, kQuickTimeout);
   });
 }
 
@@ -394,28 +334,15 @@ Result<json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64
   return call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout);
 }
 
-Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
-                                        const std::string& path) {
-  HELIUM_ASSIGN(const json response, get_json_from_safekeeper(config, safekeeper_id, path));
-  return response.dump();
-}
-
 Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto) {
-  const state::SafekeeperConfig* peer = config.find_safekeeper(donor.safekeeper_id);
-  if (peer == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", donor.safekeeper_id));
-  json history = json::array();
-  for (const TermStart& entry : donor.term_history) {
-    history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
-  }
+  HELIUM_ASSIGN(const state::SafekeeperConfig* peer, require_safekeeper(config, donor.safekeeper_id));
   const json body{{"peer", to_string(config.advertised_address(*peer).pg())},
                   {"log_term", donor.log_term},
-                  {"term_history", std::move(history)},
+                  {"term_history", donor.term_history},
                   {"upto_lsn", to_string(upto)}};
-  HELIUM_ASSIGN(
-      [[maybe_unused]] const json response,
+  return without_value(
       call_safekeeper(config, safekeeper_id, "POST", timeline_path(id) + "/catch_up", body, std::chrono::seconds(20)));
-  return {};
 }
 
 }  // namespace helium::clients

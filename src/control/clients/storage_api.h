@@ -16,6 +16,12 @@
 #include "common/base/result.h"
 #include "common/wire/membership.h"
 #include "common/state/config.h"
+#include "common/state/error_codes.h"
+#include "common/wire/term_history.h"
+
+namespace helium {
+HELIUM_REQUIRED_FIELDS(TermSwitch, term, lsn)
+}  // namespace helium
 
 namespace helium::clients {
 
@@ -29,7 +35,26 @@ struct PageserverTimeline {
   Lsn disk_consistent_lsn;
   std::string system_id;
   std::string ingest_error;  // Empty if there is no error.
+  // The highest LSN that the pageserver knows to be committed. It exceeds last_record_lsn if a branch point or data in
+  // the object store proves that later WAL was committed.
+  Lsn known_commit_lsn;
+  TermHistory history;
+  uint64_t latest_term = 0;
+  std::optional<TimelineId> ancestor_id;
+  int pg_version = 0;
+  bool is_archived = false;
+  std::string state, reason;  // In the state "Broken", only the ids and the reason are set.
 };
+HELIUM_FIELDS(PageserverTimeline, (timeline_id, id), (initdb_lsn, start_lsn), (ancestor_lsn, start_lsn),
+              last_record_lsn, readable_lsn, disk_consistent_lsn, (system_identifier, system_id), ingest_error,
+              known_commit_lsn, (term_history, history), latest_term, (ancestor_timeline_id, ancestor_id), pg_version,
+              is_archived, state, reason)
+
+struct PageserverTenant {
+  TenantId id;
+  std::string state, reason;  // The reason is empty unless the tenant cannot be used.
+};
+HELIUM_FIELDS(PageserverTenant, id, state, reason)
 
 struct BranchPoint {
   TimelineId ancestor_id;
@@ -49,49 +74,41 @@ Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::opti
 
 // The following functions send their request to the tenant's pageserver. Creation may be repeated, and succeeds if the
 // tenant or timeline already exists.
-Status create_tenant(const state::ClusterConfig& config, const TenantId& tenant);
-// Creates a root timeline from a fresh initdb.
-Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                                const state::InitdbOptions& options);
+
+// Creates the tenant, and its root timeline from a fresh initdb. The timeline's `creation` must be set.
+Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantId& tenant,
+                                                const state::TimelineConfig& root);
 Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
                                          const BranchPoint& at);
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
 
-// Start, poll and cancel a verification of stored WAL and pages. Request and response bodies are JSON
-// (docs/reference/pageserver-api.md).
-Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                       const std::string& body);
-Result<std::string> verification_state(const state::ClusterConfig& config, const TenantTimelineId& id);
-Status cancel_verification(const state::ClusterConfig& config, const TenantTimelineId& id);
 // Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
 // is JSON.
 Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
-
-struct TermStart {
-  uint64_t term = 0;
-  Lsn lsn;
-};
 
 struct SafekeeperTimeline {
   uint64_t safekeeper_id = 0;
   uint64_t log_term = 0;
   Lsn flush_lsn;
   Lsn commit_lsn;
-  std::vector<TermStart> term_history;
+  TermHistory term_history;
   wire::Membership membership;  // The membership that this safekeeper reports.
   bool filling = false;         // True for a new member that does not count toward the quorum yet.
   uint64_t term = 0;  // The highest election term in which the safekeeper has promised to reject earlier terms.
 };
 
-// Returns the ids of the safekeepers that respond to /v1/status.
-std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config);
-// Returns kUnavailable, naming the unresponsive safekeepers, if fewer than a majority respond.
-Status check_safekeeper_majority(const state::ClusterConfig& config);
+// Returns the ids of the `members` that respond to /v1/status. An empty list stands for all active safekeepers.
+std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config, std::vector<uint64_t> members = {});
+// Returns kUnavailable, naming the unresponsive safekeepers, if fewer than a majority of them respond.
+Status check_safekeeper_majority(const state::ClusterConfig& config, std::vector<uint64_t> members = {});
 // Creates the timeline on one member. Succeeds if the member already has it with the same parameters.
 Status create_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
                             const state::TimelineConfig& timeline);
 // Deletes the timeline on one safekeeper. Succeeds if the safekeeper does not have it.
 Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
+// Returns the error of the request, such as kNotFound if the safekeeper lacks the timeline.
+Result<SafekeeperTimeline> query_safekeeper(const state::ClusterConfig& config, uint64_t member,
+                                            const TenantTimelineId& id, Timeout timeout = std::chrono::seconds(2));
 // Queries all members in parallel and omits those that do not respond. Once a majority has responded, it waits only
 // briefly for the others.
 std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config,
@@ -100,9 +117,6 @@ std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& co
 // member that does not respond quickly.
 std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig& config,
                                                      const std::vector<uint64_t>& members, const TenantTimelineId& id);
-// Sends a GET request and returns the JSON response body.
-Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
-                                        const std::string& path);
 // Makes a safekeeper fetch the WAL that it lacks, up to `upto`, from the safekeeper `donor`.
 Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);
@@ -145,8 +159,22 @@ inline std::string timeline_path(const TenantTimelineId& id) {
   return tenant_path(id.tenant) + "/timeline/" + to_string(id.timeline);
 }
 
-// Like get_from_safekeeper(), but returns the parsed response.
+// Sends a GET request, and returns the parsed response.
 Result<nlohmann::json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
                                                 const std::string& path);
+
+// Converts a response to a declared struct, or passes its error on. Returns kInvalid if a field is malformed, or if one
+// of `required_keys` is missing.
+template <typename T>
+Result<T> decode_response(const Result<nlohmann::json>& response,
+                          std::initializer_list<const char*> required_keys = {}) try {
+  if (!response) return fail(response.error());
+  for (const char* key : required_keys) {
+    if (!response->contains(key)) throw FieldError(key, "is missing");
+  }
+  return response->get<T>();
+} catch (const nlohmann::json::exception& error) {
+  return fail(ErrorCode::kInvalid, "invalid response " + response->dump().substr(0, 200) + ": " + error.what());
+}
 
 }  // namespace helium::clients

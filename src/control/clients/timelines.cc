@@ -208,11 +208,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
 
 std::vector<HostPort> wal_addresses(const state::ClusterConfig& config, const state::TimelineConfig& timeline) {
   std::vector<HostPort> addresses;
-  for (const uint64_t member : timeline.members) {
-    if (const state::SafekeeperConfig* safekeeper = config.find_safekeeper(member)) {
-      addresses.push_back(config.advertised_address(*safekeeper).pg());
-    }
-  }
+  for (const wire::Member& each : config.as_members(timeline.members)) addresses.push_back({each.host, each.pg_port});
   return addresses;
 }
 
@@ -234,8 +230,7 @@ Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& conf
     return create_branch(config, id, point);
   }
   const state::WaitNotice notice(fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline.pg_version));
-  HELIUM_TRY(create_tenant(config, tenant.id));
-  return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
+  return create_root_timeline(config, tenant.id, timeline);
 }
 
 // A pageserver on another node runs initdb with that node's PostgreSQL, and the computes on this one use the result.

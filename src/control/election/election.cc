@@ -46,7 +46,7 @@ constexpr uint64_t kSkippedStartNumbers = 10'000;
 // The state of the process's election. Its threads run until the process exits.
 struct Election {
   std::filesystem::path dir;  // It is set before `is_running`, like the next field.
-  state::SqliteRecordStore replica;
+  state::RecordStore replica;
   std::atomic<bool> is_running = false, has_won = true, is_serving = true;
   std::atomic<int64_t> lease = 0;  // It is set once, and stays set after it has been lost.
   std::atomic<ElectionClock::time_point> lease_end{};
@@ -86,7 +86,7 @@ bool has_disk_timed_out() {
   std::_Exit(0);
 }
 
-Status start_detached(std::function<void()> work) {
+Status start_detached(auto work) {
   HELIUM_ASSIGN(std::thread thread, start_thread(std::move(work)));
   thread.detach();
   return {};
@@ -136,15 +136,9 @@ Status take_over_from_last_leader(state::Cluster& cluster, etcd::Epoch epoch) {
   HELIUM_TRY(state::catch_up(self.dir, self.replica));  // The last leader cannot commit any more.
   HELIUM_TRY(cluster.refresh());
   HELIUM_TRY(follow_files(cluster));
-  uint64_t start_number = 0;
-  if (const Result<state::Document> stored = cluster.state().find(state::kFileKind, state::kLastStartFile)) {
-    HELIUM_ASSIGN(const std::string text, state::file_content(*stored));
-    start_number = std::strtoull(text.c_str(), nullptr, 10);
-  } else if (stored.error().code != ErrorCode::kNotFound) {
-    return fail(stored.error());
-  }
-  HELIUM_ASSIGN(start_number,
-                auth::Keyring::next_start_number(state::keys_dir(cluster), start_number + kSkippedStartNumbers));
+  HELIUM_ASSIGN(const auto stored, unless_missing(state::stored_content(cluster.state(), state::kLastStartFile)));
+  const uint64_t minimum = std::strtoull(stored.value_or("0").c_str(), nullptr, 10) + kSkippedStartNumbers;
+  HELIUM_ASSIGN(const uint64_t start_number, auth::Keyring::next_start_number(state::keys_dir(cluster), minimum));
   HELIUM_ASSIGN(self.epoch_file, etcd::share_epoch(self.dir, epoch));
   return cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", start_number))});
 }
@@ -244,15 +238,15 @@ Status start_election_threads() {
   own_election().majority_at = own_election().disk_works_at = ElectionClock::now();
   own_election().is_running = true;
   HELIUM_TRY(start_detached(check_disk_repeatedly));
-  HELIUM_TRY(start_detached([follower = std::make_shared<Follower>(std::move(followed))] { follower->run(); }));
+  HELIUM_TRY(start_detached([cluster = std::move(followed)]() mutable { Follower(std::move(cluster)).run(); }));
   HELIUM_ASSIGN(state::Cluster drained, state::Cluster::open());
-  HELIUM_TRY(start_detached([cluster = std::make_shared<state::Cluster>(std::move(drained))] {
+  HELIUM_TRY(start_detached([cluster = std::move(drained)]() mutable {
     // A transfer that fails holds up commits, so it is not repeated soon.
-    while (true) std::this_thread::sleep_for(leave_raft_leadership_if_draining(*cluster) ? 500ms : 10'000ms);
+    while (true) std::this_thread::sleep_for(leave_raft_leadership_if_draining(cluster) ? 500ms : 10'000ms);
   }));
-  return start_detached([cluster = std::make_shared<state::Cluster>(std::move(maintained))] {
+  return start_detached([cluster = std::move(maintained)]() mutable {
     for (bool was_working = true;; std::this_thread::sleep_for(1s)) {
-      const Status done = own_election().has_won ? maintain_etcd(*cluster) : Status();
+      const Status done = own_election().has_won ? maintain_etcd(cluster) : Status();
       if (std::exchange(was_working, done.has_value()) && !done)
         log::info("the maintenance of etcd failed and will be retried", {{"error", done.error()}});
     }

@@ -18,6 +18,12 @@ std::shared_ptr<BIO> pem_reader(const std::string& text) {
   return {BIO_new_mem_buf(text.data(), static_cast<int>(text.size())), BIO_free};
 }
 
+// Either part of the result is null if it cannot be parsed.
+std::pair<std::shared_ptr<EVP_PKEY>, std::shared_ptr<X509>> parse_identity(const PemIdentity& identity) {
+  return {{PEM_read_bio_PrivateKey(pem_reader(identity.key).get(), nullptr, nullptr, nullptr), EVP_PKEY_free},
+          {PEM_read_bio_X509(pem_reader(identity.certificate).get(), nullptr, nullptr, nullptr), X509_free}};
+}
+
 std::string written_bytes(BIO* memory) {
   char* text = nullptr;
   const long size = BIO_get_mem_data(memory, &text);
@@ -29,12 +35,7 @@ Result<PemIdentity> issue_identity(const std::string& name, const PemIdentity* c
                                    const std::vector<std::pair<int, std::string>>& extensions) {
   const std::shared_ptr<EVP_PKEY> key(EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256"), EVP_PKEY_free);
   const std::shared_ptr<X509> certificate(X509_new(), X509_free);
-  std::shared_ptr<EVP_PKEY> issuer_key = key;
-  std::shared_ptr<X509> issuer = certificate;
-  if (ca != nullptr) {
-    issuer_key.reset(PEM_read_bio_PrivateKey(pem_reader(ca->key).get(), nullptr, nullptr, nullptr), EVP_PKEY_free);
-    issuer.reset(PEM_read_bio_X509(pem_reader(ca->certificate).get(), nullptr, nullptr, nullptr), X509_free);
-  }
+  const auto [issuer_key, issuer] = ca != nullptr ? parse_identity(*ca) : std::pair(key, certificate);
   X509* const x509 = certificate.get();
   // The last date means "no expiration" (RFC 5280, section 4.1.2.5).
   bool is_ok = key && x509 && issuer_key && issuer && X509_set_version(x509, X509_VERSION_3) &&
@@ -75,10 +76,7 @@ Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::str
 }
 
 Result<std::string> make_revocation_list(const PemIdentity& signer, const std::vector<uint64_t>& serial_numbers) {
-  const std::shared_ptr<EVP_PKEY> key(PEM_read_bio_PrivateKey(pem_reader(signer.key).get(), nullptr, nullptr, nullptr),
-                                      EVP_PKEY_free);
-  const std::shared_ptr<X509> issuer(PEM_read_bio_X509(pem_reader(signer.certificate).get(), nullptr, nullptr, nullptr),
-                                     X509_free);
+  const auto [key, issuer] = parse_identity(signer);
   const std::shared_ptr<X509_CRL> list(X509_CRL_new(), X509_CRL_free);
   const std::shared_ptr<ASN1_INTEGER> number(ASN1_INTEGER_new(), ASN1_INTEGER_free);
   bool is_ok = key && issuer && list && number && X509_CRL_set_version(list.get(), X509_CRL_VERSION_2) &&

@@ -20,6 +20,7 @@
 #include "control/store/etcd/client.h"
 #include "control/store/etcd/state_log.h"
 #include "control/election/etcd_trust.h"
+#include "common/state/error_codes.h"
 
 namespace helium::election {
 namespace {
@@ -43,10 +44,7 @@ Result<EtcdFiles> make_member_files(const state::Cluster& cluster, const state::
 }  // namespace
 
 Status check_machine_can_use_etcd(const EtcdFiles& files) {
-  if (!files.contains(state::etcd::kExternalFile)) {
-    HELIUM_TRY(node::find_etcd_program());
-    return {};
-  }
+  if (!files.contains(state::etcd::kExternalFile)) return without_value(node::find_etcd_program());
   HELIUM_ASSIGN(const auto external, state::etcd::decode_external(files.at(state::etcd::kExternalFile)));
   return state::etcd::check_external_etcd(external, false);
 }

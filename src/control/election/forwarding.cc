@@ -15,6 +15,14 @@
 #include "common/state/nodes.h"
 #include "control/election/election.h"
 #include "control/election/leadership.h"
+#include <algorithm>
+#include <vector>
+#include "common/base/text/fields.h"
+
+namespace helium::http {
+HELIUM_REQUIRED_FIELDS(Request, method, path, params, query, headers, body, peer, is_tls, is_within_machine)
+HELIUM_REQUIRED_FIELDS(Response, status, body, content_type, headers)
+}  // namespace helium::http
 
 namespace helium::election {
 namespace {
@@ -42,17 +50,10 @@ std::string encode_cbor(const nlohmann::json& value) {
 }
 
 std::string encode_forwarded(const std::string& name, const http::Request& request) {
-  return encode_cbor({{"handler", name},
-                      {"method", request.method},
-                      {"path", request.path},
-                      {"params", request.params},
-                      {"query", request.query},
-                      {"headers", request.headers},
-                      {"body", request.body},
-                      {"peer", request.peer},
-                      {"is_tls", request.is_tls},
-                      {"is_within_machine", request.is_within_machine},
-                      {"peer_key", request.peer_key ? state::format_node_key(*request.peer_key) : ""}});
+  nlohmann::json message = request;
+  message["handler"] = name;
+  message["peer_key"] = request.peer_key ? state::format_node_key(*request.peer_key) : "";
+  return encode_cbor(message);
 }
 
 http::Response serve_forwarded(const http::Request& outer) {
@@ -61,18 +62,9 @@ http::Response serve_forwarded(const http::Request& outer) {
     return http::error_response({ErrorCode::kInvalid, "this cluster has no nodes that could forward"});
   if (!is_leader()) return http::error_response({ErrorCode::kUnavailable, "this control node is not the leader"});
   const nlohmann::json in = nlohmann::json::from_cbor(outer.body);  // The server turns an exception into an error.
-  http::Request request;
-  in.at("method").get_to(request.method);
-  in.at("path").get_to(request.path);
-  in.at("params").get_to(request.params);
-  in.at("query").get_to(request.query);
-  in.at("headers").get_to(request.headers);
-  in.at("body").get_to(request.body);
-  in.at("peer").get_to(request.peer);
-  in.at("is_tls").get_to(request.is_tls);
+  auto request = in.get<http::Request>();
   // A client on the follower's machine counts as that node.
-  request.is_within_machine = false;
-  if (in.at("is_within_machine").get<bool>())
+  if (std::exchange(request.is_within_machine, false))
     request.peer_key = outer.peer_key;
   else if (const auto key = state::parse_node_key(in.at("peer_key").get<std::string>()))
     request.peer_key = *key;
@@ -82,13 +74,7 @@ http::Response serve_forwarded(const http::Request& outer) {
     const MutexLock lock(handlers.mutex);
     return handlers.by_name.at(in.at("handler").get<std::string>());
   }();
-  const http::Response response = handler(request);
-  return {200,
-          encode_cbor({{"status", response.status},
-                       {"body", response.body},
-                       {"content_type", response.content_type},
-                       {"headers", response.headers}}),
-          "application/cbor"};
+  return {200, encode_cbor(handler(request)), "application/cbor"};
 }
 
 // Returns kUnavailable only if the leader has not executed the request.
@@ -109,11 +95,7 @@ Result<http::Response> send_to_leader(const KnownLeader& leader, const std::stri
       return fail(ErrorCode::kTimeout, "the leader has changed");
   }
   HELIUM_ASSIGN(const std::string body, received.get());
-  const nlohmann::json in = nlohmann::json::from_cbor(body);
-  http::Response response{in.at("status").get<int>(), in.at("body").get<std::string>(),
-                          in.at("content_type").get<std::string>()};
-  in.at("headers").get_to(response.headers);
-  return response;
+  return nlohmann::json::from_cbor(body).get<http::Response>();
 } catch (const nlohmann::json::exception&) {
   return fail(ErrorCode::kCorrupt, "the leader's response is malformed");
 }
@@ -158,6 +140,20 @@ void add_leader_routes(http::Server& server) {
     const KnownLeader leader = has_lost_majority() ? KnownLeader() : known_leader().value_or(KnownLeader());
     return http::Response{200, nlohmann::json{{"node", leader.node}, {"epoch", leader.epoch}}.dump()};
   });
+}
+
+Result<http::Response> call_control_plane(const state::ClusterConfig& config, std::string_view method,
+                                          const std::string& path, const std::string& json_body, Timeout timeout) {
+  std::vector<HostPort> addresses = config.control_addresses();
+  std::ranges::stable_partition(addresses, [&](const HostPort& each) { return each.host == config.host; });
+  Result<http::Response> response;
+  for (const HostPort& address : addresses) {
+    Result<http::Response> attempt = http::request(address, method, path, json_body, timeout);
+    if (attempt ? attempt->status != 503 : attempt.error().code != ErrorCode::kUnavailable) return attempt;
+    // A node's response says more than the failure to reach another node.
+    if (attempt || &address == &addresses.front()) response = std::move(attempt);
+  }
+  return response;
 }
 
 }  // namespace helium::election

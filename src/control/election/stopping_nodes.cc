@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include "common/base/text/fields.h"
-#include "common/base/text/json.h"
+#include "control/store/documents.h"
 
 namespace helium::election {
 
@@ -15,11 +15,9 @@ constexpr const char* kStoppingNodesId = "stopping_nodes";
 
 }  // namespace
 
-std::vector<StoppingNode> load_stopping_nodes(const state::Cluster& cluster) try {
-  const Result<state::Document> found = cluster.state().find(kStoppingNodesKind, kStoppingNodesId);
-  return found ? parse_json(found->body).get<std::vector<StoppingNode>>() : std::vector<StoppingNode>();
-} catch (const nlohmann::json::exception&) {
-  return {};
+std::vector<StoppingNode> load_stopping_nodes(const state::Cluster& cluster) {
+  return control::load_document<std::vector<StoppingNode>>(cluster, kStoppingNodesKind, kStoppingNodesId)
+      .value_or(std::vector<StoppingNode>());
 }
 
 bool is_node_stopping(const state::Cluster& cluster, state::NodeId id) {

@@ -7,7 +7,6 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/output.h"
-#include "common/wire/json_reader.h"
 #include "control/features/backup/restore_record.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -106,29 +105,28 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
   return {};
 }
 
-// Returns the pageserver's description of the timeline. Attaches a tenant that the state lacks.
-Result<nlohmann::json> fetch_unknown_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
+// Attaches the timeline's tenant if neither the state nor the pageserver has it.
+Status attach_unknown_tenant(const state::ClusterConfig& config, const TenantTimelineId& id) {
   const uint64_t pageserver = config.pageserver_of(id.tenant).id;
-  const auto get = [&] { return clients::call_pageserver(config, pageserver, "GET", clients::timeline_path(id)); };
-  if (Result<nlohmann::json> found = get(); found || config.find_tenant(id.tenant) != nullptr) return found;
+  const auto found = clients::call_pageserver(config, pageserver, "GET", clients::timeline_path(id));
+  if (found || config.find_tenant(id.tenant) != nullptr) return without_value(found);
   HELIUM_TRY(clients::call_pageserver(config, pageserver, "POST", clients::tenant_path(id.tenant) + "/attach", nullptr,
                                       clients::kBulkTimeout));
-  return get();
+  return without_value(clients::call_pageserver(config, pageserver, "GET", clients::timeline_path(id)));
 }
 
 Status register_timeline(state::Cluster& cluster, const TenantTimelineId& id, const std::string& branch_name) {
-  HELIUM_ASSIGN(const nlohmann::json info, fetch_unknown_timeline(cluster.config, id));
+  HELIUM_TRY(attach_unknown_tenant(cluster.config, id));
   HELIUM_ASSIGN(const clients::PageserverTimeline stored, clients::pageserver_timeline(cluster.config, id));
   HELIUM_ASSIGN(const backup::RestoreRecord record, backup::load_restore_record(cluster));
   // The branch is closed until adopt_timeline() has checked its safekeepers.
   state::TimelineConfig timeline{.id = id.timeline,
                                  .branch_name = branch_name,
+                                 .ancestor_id = stored.ancestor_id,
                                  .start_lsn = stored.start_lsn,
-                                 .pg_version = static_cast<int>(clients::number_field(info, "pg_version")),
+                                 .pg_version = stored.pg_version,
                                  .system_id = stored.system_id,
                                  .branch = {.is_closed = true}};
-  if (const auto ancestor = wire::json_field(info, "ancestor_timeline_id", parse_timeline_id))
-    timeline.ancestor_id = *ancestor;
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     if (timeline.ancestor_id && config.find_timeline({id.tenant, *timeline.ancestor_id}) == nullptr)
       return fail(ErrorCode::kInvalid,

@@ -28,11 +28,10 @@
 #include "control/store/endpoint_records.h"
 #include "control/restore/backup_check.h"
 #include "control/restore/node_adoption.h"
-#include "control/restore/node_replacement.h"
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
 #include "common/state/release.h"
-#include "control/store/sqlite/sqlite_record_store.h"
+#include "control/store/record_store.h"
 #include "control/store/state_files.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
@@ -163,27 +162,9 @@ Status wait_until_original_is_gone(ObjectStore& store, const std::string& cluste
   return {};
 }
 
-// Returns the documents that remain after all changes, in the order of their numbers.
-std::vector<state::Document> merge_changes(const std::vector<state::RecordChanges>& history) {
-  std::map<std::string, state::Document> by_key;
-  for (const state::RecordChanges& changes : history) {
-    for (const state::Document& removed : changes.removed) {
-      if (removed.kind.empty())
-        std::erase_if(by_key, [&](const auto& each) { return each.second.owner == removed.owner; });
-      else
-        by_key.erase(removed.kind + "/" + removed.id);
-    }
-    for (const state::Document& written : changes.written) by_key[written.kind + "/" + written.id] = written;
-  }
-  std::vector<state::Document> documents;
-  for (auto& [key, document] : by_key) documents.push_back(std::move(document));
-  std::ranges::sort(documents, {}, &state::Document::number);
-  return documents;
-}
-
-Status mark_started_purges(state::ClusterConfig& config, const std::vector<state::Document>& documents) {
+Status mark_started_purges(state::ClusterConfig& config, state::StateStore& store) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, store.list_all(control::kOperationKind));
   for (const state::Document& document : documents) {
-    if (document.kind != control::kOperationKind) continue;
     HELIUM_ASSIGN(const control::Operation operation, control::decode_operation(document.body));
     mark_started_purge(config, operation);
   }
@@ -197,9 +178,14 @@ struct Backup {
 
 Result<Backup> download_backup(ObjectStore& store, const backup::ClusterKey& key) {
   HELIUM_ASSIGN(backup::DownloadedState downloaded, backup::download_state(store, key));
-  const std::vector<state::Document> documents = merge_changes(downloaded.changes);
-  HELIUM_ASSIGN(state::ClusterConfig config, state::config_from_documents(documents));
-  HELIUM_TRY(mark_started_purges(config, documents));
+  state::StateStore copy;
+  HELIUM_TRY(copy.open(state::RecordStore::kInMemory, true));
+  for (const state::RecordChanges& changes : downloaded.changes) HELIUM_TRY(copy.records().replay(changes));
+  HELIUM_ASSIGN(const auto text, unless_missing(state::stored_content(copy, state::kConfigFile)));
+  if (!text) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
+  HELIUM_ASSIGN(state::ClusterConfig config, state::decode_config(*text));
+  HELIUM_TRY(copy.load(config));
+  HELIUM_TRY(mark_started_purges(config, copy));
   print_line("Found cluster {} with {} project{}, as of {}", key.cluster_id, config.tenants.size(),
              config.tenants.size() == 1 ? "" : "s", time_text(Timestamp(std::chrono::milliseconds(downloaded.time))));
   return Backup{std::move(downloaded), std::move(config)};
@@ -312,8 +298,7 @@ Status take_all_endpoints(state::Cluster& cluster) {
 Status configure(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_TRY(adapt_config(config, options.machine, cluster.dir()));
-    HELIUM_ASSIGN(const std::vector<state::Document> operations, cluster.state().list_all(control::kOperationKind));
-    HELIUM_TRY(mark_started_purges(config, operations));
+    HELIUM_TRY(mark_started_purges(config, cluster.state()));
     if (const auto warning = drop_missing_certificate(config.proxy)) print_progress("warning: {}", *warning);
     // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
     for (state::TenantConfig& tenant : config.tenants.change_all())

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "control/core/branch_rules.h"
-#include "control/restore/node_replacement.h"
+#include "control/restore/restored_config.h"
 #include "control/restore/recovery.h"
 
 namespace helium::restore {

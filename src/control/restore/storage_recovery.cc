@@ -12,7 +12,6 @@
 #include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "common/wire/json_reader.h"
-#include "common/wire/membership_json.h"
 #include "common/wire/quorum.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/history_check.h"
@@ -51,24 +50,22 @@ std::string describe_branch(const state::ClusterConfig& config, const TenantTime
 // A safekeeper on another node counts as stopped if it does not respond, because its process cannot be seen.
 bool is_stopped(const state::Cluster& cluster, uint64_t safekeeper_id) {
   if (cluster.config.find_safekeeper(safekeeper_id)->node != cluster.config.own_node)
-    return !clients::get_from_safekeeper(cluster.config, safekeeper_id, "/v1/status");
+    return !clients::get_json_from_safekeeper(cluster.config, safekeeper_id, "/v1/status");
   const Result<node::Daemon> daemon = node::safekeeper_daemon(cluster, safekeeper_id);
   return !daemon || !node::find_daemon(*daemon);
 }
 
-// Returns the safekeeper's view of the timeline, or null if it has lost the timeline.
-Result<nlohmann::json> query_copy(const state::Cluster& cluster, uint64_t safekeeper_id, const TenantTimelineId& id,
-                                  IfStopped if_stopped) {
-  if (if_stopped == IfStopped::kCountAsLost && is_stopped(cluster, safekeeper_id)) return nlohmann::json();
-  const Result<std::string> response = retry_request(
-      [&] { return clients::get_from_safekeeper(cluster.config, safekeeper_id, clients::timeline_path(id)); });
-  if (response) return parse_json(*response);
-  const ErrorCode code = response.error().code;
-  if (code == ErrorCode::kNotFound) return nlohmann::json();
-  if (code != ErrorCode::kCorrupt && code != ErrorCode::kInternal) return fail(response.error());
+// Returns the safekeeper's view of the timeline, or nothing if it has lost the timeline.
+Result<std::optional<clients::SafekeeperTimeline>> query_copy(const state::Cluster& cluster, uint64_t safekeeper_id,
+                                                              const TenantTimelineId& id, IfStopped if_stopped) {
+  if (if_stopped == IfStopped::kCountAsLost && is_stopped(cluster, safekeeper_id)) return std::nullopt;
+  const auto response =
+      unless_missing(retry_request([&] { return clients::query_safekeeper(cluster.config, safekeeper_id, id); }));
+  if (response || (response.error().code != ErrorCode::kCorrupt && response.error().code != ErrorCode::kInternal))
+    return response;
   print_progress("warning: safekeeper {} cannot use its copy of {}: {}", safekeeper_id,
                  describe_branch(cluster.config, id), response.error().description());
-  return nlohmann::json();
+  return std::nullopt;
 }
 
 state::TimelineConfig with_members_of(state::TimelineConfig timeline, const WalCopies& copies) {
@@ -182,8 +179,8 @@ class TenantRecovery {
     } else if (recovery.kind == Kind::kContinued && copies.holders.empty() &&
                recovery.end_lsn <= survey.stored.start_lsn && recovery.problem.empty()) {
       // The branch point of a child also proves that there was WAL.
-      HELIUM_ASSIGN(const clients::PageserverHistory history,
-                    retry_request([&] { return clients::pageserver_history(config_, {tenant_.id, timeline.id}); }));
+      HELIUM_ASSIGN(const clients::PageserverTimeline history,
+                    retry_request([&] { return clients::pageserver_timeline(config_, {tenant_.id, timeline.id}); }));
       if (history.known_commit_lsn <= survey.stored.start_lsn) recovery.kind = Kind::kUnwritten;
     }
     recovery.start_lsn = survey.stored.start_lsn;
@@ -227,17 +224,13 @@ Result<WalCopies> find_wal_copies(const state::Cluster& cluster, const TenantId&
   std::set<uint64_t> voters;
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
-    HELIUM_ASSIGN(const nlohmann::json copy, query_copy(cluster, safekeeper.id, {tenant, timeline.id}, if_stopped));
-    if (copy.is_null()) continue;
-    HELIUM_ASSIGN(const Lsn commit_lsn, clients::lsn_field(copy, "commit_lsn"));
-    HELIUM_ASSIGN(const Lsn flush_lsn, clients::lsn_field(copy, "flush_lsn"));
-    HELIUM_ASSIGN(const wire::Membership membership,
-                  wire::decode_membership_json(copy.value("membership", nlohmann::json()).dump()));
+    HELIUM_ASSIGN(const auto copy, query_copy(cluster, safekeeper.id, {tenant, timeline.id}, if_stopped));
+    if (!copy) continue;
     copies.holders.push_back(safekeeper.id);
-    copies.commit_lsn = std::max(copies.commit_lsn, commit_lsn);
-    copies.flush_lsn = std::max(copies.flush_lsn, flush_lsn);
-    if (membership.generation > copies.membership.generation) copies.membership = membership;
-    if (!copy.value("filling", false)) voters.insert(safekeeper.id);
+    copies.commit_lsn = std::max(copies.commit_lsn, copy->commit_lsn);
+    copies.flush_lsn = std::max(copies.flush_lsn, copy->flush_lsn);
+    if (copy->membership.generation > copies.membership.generation) copies.membership = copy->membership;
+    if (!copy->filling) voters.insert(safekeeper.id);
   }
   if (copies.holders.empty() || !is_quorum(copies.membership, voters)) return copies;
   // The directories may be old copies, which lack WAL that the object store has.

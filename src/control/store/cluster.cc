@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -23,6 +22,7 @@
 #include "control/store/etcd/replica.h"
 #include "common/state/release.h"
 #include "control/store/state_files.h"
+#include "common/state/work_lock.h"
 
 namespace helium::state {
 namespace {
@@ -31,25 +31,17 @@ namespace fs = std::filesystem;
 
 constexpr auto kLockTimeout = std::chrono::seconds(30);
 
-void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope = std::nullopt) {
+void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope) {
   const UnixMillis now = unix_millis();
   const auto is_new = [](const TimelineConfig& each) { return each.branch.id.empty() || each.branch.created_at == 0; };
-  const auto assign = [&](TenantConfig& tenant) {
+  for (const TenantConfig* shared : tenants_in(config, scope)) {
+    if (shared->project.created_at != 0 && std::ranges::none_of(shared->timelines, is_new)) continue;
+    TenantConfig& tenant = *config.find_tenant(shared->id);
     if (tenant.project.created_at == 0) tenant.project.created_at = tenant.project.updated_at = now;
     for (TimelineConfig& timeline : tenant.timelines.change_if(is_new)) {
       if (timeline.branch.id.empty()) timeline.branch.id = readable_id("br", to_string(timeline.id));
       if (timeline.branch.created_at == 0) timeline.branch.created_at = timeline.branch.updated_at = now;
     }
-  };
-  if (!scope) {
-    for (size_t i = 0; i < config.tenants.size(); ++i) {
-      const TenantConfig& tenant = config.tenants.at(i);  // Unlike operator[], this leaves the tenant shared.
-      if (tenant.project.created_at == 0 || std::ranges::any_of(tenant.timelines, is_new)) assign(config.tenants[i]);
-    }
-    return;
-  }
-  for (const TenantId& id : *scope) {
-    if (TenantConfig* tenant = config.find_tenant(id)) assign(*tenant);
   }
 }
 
@@ -77,26 +69,18 @@ Result<ClusterLock> Cluster::take_lock() const {
   HELIUM_ASSIGN(Fd lock, open_file(dir_ / "lock", O_CREAT | O_RDWR));
   std::error_code ignored;
   fs::permissions(dir_, fs::perms::owner_all, ignored);  // The directory holds the cluster's keys.
-  const auto begin = std::chrono::steady_clock::now();
-  const auto deadline = begin + kLockTimeout;
-  bool printed_notice = false;
+  const auto deadline = std::chrono::steady_clock::now() + kLockTimeout;
   // Serializes the threads of this process, so that only one of them polls the file lock.
   static std::timed_mutex thread_mutex;
   std::unique_lock thread_lock(thread_mutex, std::chrono::system_clock::now() + kLockTimeout);
-  while (flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", display_path_), errno);
-    if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(
-          ErrorCode::kTimeout, "timed out waiting for the cluster lock",
-          fmt::format("Another helium command has locked '{}'. Wait for it to finish, or stop it.", display_path_));
-    }
-    if (!printed_notice && std::chrono::steady_clock::now() >= begin + std::chrono::seconds(1)) {
-      print_progress("Waiting for another helium command that has locked '{}' ...", display_path_);
-      printed_notice = true;
-    }
-    std::this_thread::sleep_for(std::chrono::microseconds(printed_notice ? 5000 : 500));
+  HELIUM_ASSIGN(bool is_locked, try_lock_file(lock, display_path_, std::chrono::seconds(1)));
+  if (!is_locked) {
+    print_progress("Waiting for another helium command that has locked '{}' ...", display_path_);
+    HELIUM_ASSIGN(is_locked, try_lock_file(lock, display_path_, deadline - std::chrono::steady_clock::now()));
   }
-  return ClusterLock{std::move(thread_lock), std::move(lock)};
+  if (is_locked) return ClusterLock{std::move(thread_lock), std::move(lock)};
+  return fail(ErrorCode::kTimeout, "timed out waiting for the cluster lock",
+              fmt::format("Another helium command has locked '{}'. Wait for it to finish, or stop it.", display_path_));
 }
 
 bool Cluster::exists() const {

@@ -6,6 +6,7 @@
 #include "common/base/text/json.h"
 #include "control/store/cluster.h"
 #include "common/state/json_documents.h"
+#include "common/state/error_codes.h"
 
 namespace helium::control {
 

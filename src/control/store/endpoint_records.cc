@@ -51,10 +51,8 @@ std::vector<Endpoint> select_endpoints(const state::Cluster& cluster, std::vecto
 }  // namespace
 
 Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name) {
-  const Result<state::Document> document = cluster.state().find(state::kEndpointKind, name);
-  if (!document && document.error().code == ErrorCode::kNotFound)
-    return fail(ErrorCode::kNotFound, "endpoint not found");
-  if (!document) return fail(document.error());
+  HELIUM_ASSIGN(const auto document, unless_missing(cluster.state().find(state::kEndpointKind, name)));
+  if (!document) return fail(ErrorCode::kNotFound, "endpoint not found");
   Result<Endpoint> endpoint = state::decode_endpoint(document->body);
   if (!endpoint)
     return fail(std::move(endpoint).error().context(fmt::format("read endpoint '{}' in control.db", name)));
@@ -132,11 +130,7 @@ Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std:
 }
 
 state::Document endpoint_document(const Endpoint& endpoint) {
-  // Omit the fields of endpoint.json that are derived from other documents.
-  nlohmann::json body = parse_json(encode_endpoint(endpoint, {}, {}, {}));
-  for (const char* field : {"host", "safekeepers", "generation", "pg_bin_dir", "pageserver", "pageserver_apis",
-                            "primary_apis", "suspend_timeout_seconds"})
-    body.erase(field);
+  const nlohmann::json body = stored_fields(endpoint);
   const bool follows_branch = endpoint.mode != EndpointMode::kStatic;
   std::vector<std::string> labels{
       "id/" + endpoint.id(),
@@ -160,8 +154,7 @@ void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint) {
 
 Result<std::vector<state::Document>> endpoint_writes(const state::Cluster& cluster, const Endpoint& endpoint) {
   const state::Document document = endpoint_document(endpoint);
-  const Result<state::Document> old = cluster.state().find(state::kEndpointKind, endpoint.name);
-  if (!old && old.error().code != ErrorCode::kNotFound) return fail(old.error());
+  HELIUM_ASSIGN(const auto old, unless_missing(cluster.state().find(state::kEndpointKind, endpoint.name)));
   if (old && old->body == document.body) return std::vector<state::Document>();
   if (old) return std::vector{document};
   // A new endpoint must not inherit the settings of an earlier one with the same name.

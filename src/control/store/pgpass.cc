@@ -3,14 +3,13 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <pwd.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <sstream>
-#include <thread>
 
 #include "common/io/durable_file.h"
+#include "common/state/work_lock.h"
 
 namespace helium::state {
 namespace {
@@ -63,8 +62,7 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
   if (error) return fail_errno("resolve the path of the password file", error.value());
   HELIUM_ASSIGN(const Fd dir, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
   // Wait at most about a second, because any user who can read the directory could hold its lock forever.
-  for (int ms = 0; ms < 1000 && ::flock(dir.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
-    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  (void)try_lock_file(dir, file.parent_path(), std::chrono::seconds(1));
   std::string before;
   if (struct stat status{}; ::lstat(file.c_str(), &status) == 0) {
     if (!S_ISREG(status.st_mode) || status.st_uid != ::geteuid())

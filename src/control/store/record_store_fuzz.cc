@@ -1,6 +1,6 @@
 // Decodes arbitrary text as a copy of the state and as the body of a timeline, and checks that what was decoded
 // survives another round trip.
-#include "control/store/record_store.h"
+#include "control/store/records.h"
 
 #include "common/base/check.h"
 #include "control/store/sqlite/state_columns.h"

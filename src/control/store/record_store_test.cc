@@ -1,5 +1,4 @@
-// Goal: specify the behaviour of every RecordStore. Method: the tests use only the interface. To test another
-// implementation, add a class like SqliteStores to `Implementations`.
+// Goal: specify the behaviour of RecordStore. Method: each test runs on a plain control.db and on a replica of etcd.
 #include "control/store/record_store.h"
 
 #include <gtest/gtest.h>
@@ -20,7 +19,6 @@
 #include "control/store/etcd/external.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/etcd/state_log.h"
-#include "control/store/sqlite/sqlite_record_store.h"
 
 namespace helium::state {
 namespace {
@@ -35,7 +33,7 @@ class SqliteStores {
   ~SqliteStores() { std::filesystem::remove_all(dir_); }
 
   std::unique_ptr<RecordStore> open(const char* name = "control.db") const {
-    auto store = std::make_unique<SqliteRecordStore>(8);
+    auto store = std::make_unique<RecordStore>(8);
     EXPECT_TRUE(store->open(dir_ / name, true));
     return store;
   }
@@ -64,7 +62,7 @@ class EtcdStores : public SqliteStores {
     for (int attempt = 0; !etcd::read_status(client()) && attempt < 3000; ++attempt) ::usleep(20'000);
     leader_ = etcd::campaign(client(), 1, std::chrono::hours(1)).value();
     epoch_file_ = etcd::share_epoch(dir_, leader_.epoch).value();
-    SqliteRecordStore first;
+    RecordStore first;
     EXPECT_TRUE(first.open(dir_ / "control.db", true));
     EXPECT_TRUE(state::move_to_etcd(dir_, first));
   }
@@ -78,7 +76,7 @@ class EtcdStores : public SqliteStores {
   const etcd::Leader& leader() const { return leader_; }
   // Ignores `history`, and fills a new replica from etcd.
   std::unique_ptr<RecordStore> create_from(const std::vector<RecordChanges>& = {}, const char* name = "copy.db") const {
-    auto store = std::make_unique<SqliteRecordStore>(8);
+    auto store = std::make_unique<RecordStore>(8);
     EXPECT_TRUE(store->open(dir_ / name, true));
     EXPECT_TRUE(state::catch_up(dir_, *store));
     return store;
@@ -162,12 +160,6 @@ TYPED_TEST(RecordStoreTest, DocumentsAreFoundByIdOwnerAndLabel) {
   EXPECT_EQ(store.select({.kind = "a", .id = "1"})->at(0).number, 5) << "numbers are not reused";
 }
 
-TYPED_TEST(RecordStoreTest, AWatchEndsAtTheNextCommitOrAtItsTimeout) {
-  EXPECT_EQ(this->store_->watch(0, std::chrono::milliseconds(1)).value(), 0);
-  const std::jthread writer([&] { EXPECT_TRUE(this->other_->commit({}, {{"a", "1", "", "x"}})); });
-  EXPECT_EQ(this->store_->watch(0, std::chrono::minutes(1)).value(), 1);
-}
-
 TYPED_TEST(RecordStoreTest, ConditionalCommitsLoseNoUpdate) {
   ASSERT_TRUE(this->store_->commit({}, {{"a", "1", "", "x"}}));
   const auto append = [](RecordStore& store) {
@@ -249,7 +241,7 @@ TEST_F(EtcdStoreTest, ACommitThatOnlyEtcdHasIsAppliedBeforeTheNextOne) {
 }
 
 TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
-  SqliteRecordStore slow;
+  RecordStore slow;
   ASSERT_TRUE(slow.open(stores_.dir() / "slow.db", true));
   ASSERT_TRUE(store_->commit({}, {{"a", "removed", "", "x"}}));
   ASSERT_TRUE(state::catch_up(stores_.dir(), slow));

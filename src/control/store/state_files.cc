@@ -1,7 +1,6 @@
 #include "control/store/state_files.h"
 
 #include <fcntl.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -13,9 +12,10 @@
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
 #include "control/store/etcd/replica.h"
-#include "common/state/settings/config_edit.h"
+#include "common/state/settings/settings.h"
 #include "control/store/sqlite/state_columns.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/work_lock.h"
 
 namespace helium::state {
 namespace {
@@ -57,16 +57,10 @@ bool is_intact(const std::string& path, const std::string& content) {
 // Orders the writers of the files, in all processes. It is not the cluster lock, because readers import files too.
 Result<Fd> lock_files(const std::filesystem::path& dir) {
   HELIUM_ASSIGN(Fd lock, open_file(dir, O_RDONLY | O_DIRECTORY));
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
-  while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", dir.string()), errno);
-    if (std::chrono::steady_clock::now() > deadline)
-      return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for the lock on '{}'", dir.string()),
-                  "Another helium command holds the lock. Wait for it to finish, or stop it.");
-    // Unlike sleep_for(), this call is allowed under the cluster lock. The other holder only writes a local file.
-    ::usleep(1000);
-  }
-  return lock;
+  HELIUM_ASSIGN(const bool is_locked, try_lock_file(lock, dir, std::chrono::seconds(30)));
+  if (is_locked) return lock;
+  return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for the lock on '{}'", dir.string()),
+              "Another helium command holds the lock. Wait for it to finish, or stop it.");
 }
 
 }  // namespace
@@ -75,8 +69,9 @@ Document file_document(const std::string& path, std::string_view content) {
   return {kFileKind, path, "", encode_columns(StoredFile{path, std::string(content)})};
 }
 
-Result<std::string> file_content(const Document& document) {
-  HELIUM_ASSIGN(StoredFile file, decode_columns<StoredFile>(document.body));
+Result<std::string> stored_content(StateStore& store, const std::string& path) {
+  HELIUM_ASSIGN(const Document document, store.find(kFileKind, path));
+  HELIUM_ASSIGN(StoredFile file, decode_stored_file(document.body));
   return std::move(file.content);
 }
 
@@ -140,21 +135,11 @@ Status StateFiles::store(const std::string& path, const std::string& content,
 Status StateFiles::publish_config() {
   // The lock keeps an earlier configuration from replacing a later one.
   for (Fd lock;;) {
-    HELIUM_ASSIGN(const Document document, store_.find(kFileKind, kConfigFile));
-    HELIUM_ASSIGN(const StoredFile stored, decode_stored_file(document.body));
-    if (read_text_file(dir_ / kNodeConfigFile) == stored.content) return {};
-    if (lock) return write_file(kNodeConfigFile, stored.content);
+    HELIUM_ASSIGN(const std::string content, stored_content(store_, kConfigFile));
+    if (read_text_file(dir_ / kNodeConfigFile) == content) return {};
+    if (lock) return write_file(kNodeConfigFile, content);
     HELIUM_ASSIGN(lock, lock_files(dir_));
   }
-}
-
-Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents) {
-  const auto file = std::ranges::find_if(
-      documents, [](const Document& each) { return each.kind == kFileKind && each.id == kConfigFile; });
-  if (file == documents.end()) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
-  HELIUM_ASSIGN(const std::string text, file_content(*file));
-  HELIUM_ASSIGN(ClusterConfig config, decode_config(text));
-  return with_tenants_of(documents, std::move(config));
 }
 
 }  // namespace helium::state

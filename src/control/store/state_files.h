@@ -15,6 +15,7 @@
 #include "common/state/config.h"
 #include "control/store/record_store.h"
 #include "control/store/state_store.h"
+#include "common/state/error_codes.h"
 
 namespace helium::state {
 
@@ -54,23 +55,11 @@ class StateFiles {
 // Returns the document of a file that already has this content.
 Document file_document(const std::string& path, std::string_view content);
 
-// Returns the content that such a document holds, or kCorrupt.
-Result<std::string> file_content(const Document& document);
+// Returns the content in a file's document, without looking at the file. Errors: kNotFound and kCorrupt.
+Result<std::string> stored_content(StateStore& store, const std::string& path);
 
 inline constexpr const char* kCaKeyFile = "proxy/ca.key";
 
 inline constexpr const char* kCaCertificateFile = "proxy/ca.crt";
-
-// Returns the configuration with all its tenants from a copy of the documents, which must be in the order of their
-// numbers. It does no I/O. Errors: kCorrupt and kUnsupportedVersion.
-Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents);
-
-// Returns no value instead of kNotFound.
-template <typename T>
-Result<std::optional<T>> unless_missing(Result<T> found) {
-  if (found) return std::optional<T>(std::move(*found));
-  if (found.error().code == ErrorCode::kNotFound) return std::optional<T>();
-  return fail(found.error());
-}
 
 }  // namespace helium::state

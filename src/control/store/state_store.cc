@@ -17,7 +17,7 @@ bool is_cached(const Document& document) {
 }
 
 // Applies one cached document, or its removal, to `config`. With `is_new`, `config` is known not to have it yet.
-Status apply_document(const Document& document, ClusterConfig& config, bool is_new = false) {
+Status apply_document(const Document& document, ClusterConfig& config, bool is_new) {
   if (document.kind == kClusterKind) {
     HELIUM_ASSIGN(ClusterRecord decoded, decode_columns<ClusterRecord>(document.body));
     config.default_tenant = decoded.default_tenant;
@@ -99,13 +99,6 @@ bool reset_tenants(const ClusterConfig& stored, const std::set<TenantId>& modifi
 }
 
 }  // namespace
-
-Result<ClusterConfig> with_tenants_of(const std::vector<Document>& documents, ClusterConfig config) {
-  for (const Document& document : documents) {
-    if (is_cached(document)) HELIUM_TRY(apply_document(document, config, true));
-  }
-  return config;
-}
 
 Status StateStore::apply_to_cache(const std::vector<Document>& documents, bool are_new) {
   for (const Document& document : documents) {
@@ -231,6 +224,18 @@ Status StateStore::remove_below(const std::string& kind, const std::string& fiel
   HELIUM_ASSIGN(std::vector<Document> found, records().select({.kind = kind, .field_below = {{field, minimum}}}));
   for (Document& document : found) document.body.clear();
   return put(found);
+}
+
+std::vector<const TenantConfig*> tenants_in(const ClusterConfig& config, const TenantScope& scope) {
+  std::vector<const TenantConfig*> tenants;
+  if (!scope) {
+    for (const TenantConfig& tenant : config.tenants) tenants.push_back(&tenant);
+    return tenants;
+  }
+  for (const TenantId& id : *scope) {
+    if (const TenantConfig* tenant = config.find_tenant(id)) tenants.push_back(tenant);
+  }
+  return tenants;
 }
 
 }  // namespace helium::state

@@ -11,7 +11,6 @@
 
 #include "common/state/config.h"
 #include "control/store/record_store.h"
-#include "control/store/sqlite/sqlite_record_store.h"
 
 namespace helium::state {
 
@@ -40,12 +39,12 @@ class StateStore {
  public:
   Status open(const std::filesystem::path& file, bool may_create) {
     file_ = file;
-    return sqlite_.open(file, may_create);
+    return records_.open(file, may_create);
   }
-  bool can_write() const { return sqlite_.can_write(); }
+  bool can_write() const { return records_.can_write(); }
   // Checks the database's pages, then returns the bytes of a file that can replace control.db.
-  Result<Bytes> image() { return sqlite_.image(); }
-  RecordStore& records() { return sqlite_; }
+  Result<Bytes> image() { return records_.image(); }
+  RecordStore& records() { return records_; }
 
   // Loads `tenants`, `default_tenant` and `deletions` of `config`. The tenants outside `modified` must be as the last
   // load() or store() left them. For those, only the changes of other writers are copied.
@@ -87,14 +86,14 @@ class StateStore {
   }
 
   std::filesystem::path file_;
-  SqliteRecordStore sqlite_;
+  RecordStore records_;
   Revision revision_ = 0;               // The revision that `stored_` reflects.
   std::optional<int64_t> last_number_;  // The highest Document::number at that revision. A commit does not return it.
   ClusterConfig stored_;
   std::map<uint64_t, int64_t> pageserver_uses_;  // How often the tenants in stored_ refer to each pageserver.
 };
 
-// Adds the tenants in these documents, which must be in the order of their numbers. Errors: kCorrupt.
-Result<ClusterConfig> with_tenants_of(const std::vector<Document>& documents, ClusterConfig config);
+// Returns the tenants of `scope` that exist.
+std::vector<const TenantConfig*> tenants_in(const ClusterConfig& config, const TenantScope& scope);
 
 }  // namespace helium::state

@@ -69,8 +69,8 @@ SafekeeperState query_safekeeper(const state::Cluster& cluster, uint64_t id) {
   const bool is_remote = safekeeper.node != cluster.config.own_node;
   if (is_remote && safekeeper.role == state::SafekeeperRole::kRetired) return {"stopped", std::nullopt};
   state.pid = process::running_pid(cluster.safekeeper_files(id).pid_file);
-  const Result<std::string> response = clients::get_from_safekeeper(cluster.config, id, "/v1/timeline");
-  if (response) state.timelines = try_parse_json(*response);
+  const Result<json> response = clients::get_json_from_safekeeper(cluster.config, id, "/v1/timeline");
+  if (response) state.timelines = *response;
   if (!state.timelines.is_array()) state.timelines = json::array();
   state.status = response ? "running" : state.pid || is_remote ? "silent" : "stopped";
   return state;

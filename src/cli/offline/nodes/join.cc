@@ -21,7 +21,7 @@
 #include "common/process/ports.h"
 #include "control/nodes/node_rules.h"
 #include "control/store/etcd/replica.h"
-#include "control/store/sqlite/sqlite_record_store.h"
+#include "control/store/record_store.h"
 #include "node/daemons/daemons.h"
 #include "control/election/etcd_member.h"
 #include "control/election/etcd_trust.h"
@@ -189,7 +189,7 @@ Status become_control_node(state::Cluster& cluster, const node::JoinResponse& re
   HELIUM_TRY(election::start_etcd(cluster, *own));
   hit_cli_failpoint();
   print_line("Copying the control plane's state.");
-  state::SqliteRecordStore replica;
+  state::RecordStore replica;
   HELIUM_TRY(replica.open(cluster.dir() / "control.db", true));
   const bool has_member = node::has_etcd_member(cluster);
   // The member serves reads after it has caught up and the leader has promoted it.

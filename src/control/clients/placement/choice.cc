@@ -5,7 +5,7 @@
 #include <tuple>
 
 #include "common/base/text/fields.h"
-#include "common/base/text/json.h"
+#include "control/store/documents.h"
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
 #include "control/election/stopping_nodes.h"
@@ -24,11 +24,8 @@ state::Document avoided_daemons_document(const AvoidedDaemons& avoided) {
   return {kPlacementKind, kAvoidedDaemonsId, "", nlohmann::json(avoided).dump()};
 }
 
-AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) try {
-  const Result<state::Document> found = cluster.state().find(kPlacementKind, kAvoidedDaemonsId);
-  return found ? parse_json(found->body).get<AvoidedDaemons>() : AvoidedDaemons();
-} catch (const nlohmann::json::exception&) {
-  return {};
+AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) {
+  return control::load_document<AvoidedDaemons>(cluster, kPlacementKind, kAvoidedDaemonsId).value_or(AvoidedDaemons());
 }
 
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided) {
@@ -74,20 +71,9 @@ Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster)
   return choose_pageserver(config);
 }
 
-state::ClusterConfig with_only_members(const state::ClusterConfig& config, const std::vector<uint64_t>& members) {
-  state::ClusterConfig reduced = config.only_safekeepers();
-  if (members.empty()) return reduced;
-  for (state::SafekeeperConfig& each : reduced.safekeepers) {
-    const bool is_member = std::ranges::count(members, each.id) > 0;
-    each.role = is_member ? state::SafekeeperRole::kActive : state::SafekeeperRole::kSpare;
-  }
-  return reduced;
-}
-
 Status check_member_majority(const state::Cluster& cluster, const TenantTimelineId& id) {
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (timeline == nullptr || timeline->members.empty()) return check_safekeeper_majority(cluster.config);
-  return check_safekeeper_majority(with_only_members(cluster.config, timeline->members));
+  return check_safekeeper_majority(cluster.config, timeline != nullptr ? timeline->members : std::vector<uint64_t>());
 }
 
 }  // namespace helium::clients

@@ -31,9 +31,6 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
 // Blocks, and returns the error of a pageserver if none responds.
 Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster);
 
-// Returns a configuration in which only these safekeepers are active, for reachable_safekeepers() and
-// check_safekeeper_majority(). On one machine or without `members`, it has the cluster's safekeepers as they are.
-state::ClusterConfig with_only_members(const state::ClusterConfig& config, const std::vector<uint64_t>& members);
 // Returns kUnavailable unless a majority of the timeline's members responds. Blocks for up to two seconds.
 Status check_member_majority(const state::Cluster& cluster, const TenantTimelineId& id);
 

@@ -38,7 +38,7 @@ Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoi
     // have been restored from older copies, so also derive a lower bound from the pageserver's latest term.
     const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
     const uint64_t term =
-        clients::pageserver_history(cluster.config, id).value_or(clients::PageserverHistory()).latest_term;
+        clients::pageserver_timeline(cluster.config, id).value_or(clients::PageserverTimeline()).latest_term;
     highest_known =
         std::max({highest_known, latest_start_at_safekeepers(cluster.config, id), term / wire::kTermsPerStart});
   }

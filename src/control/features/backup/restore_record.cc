@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "common/base/text/json.h"
+#include "control/store/documents.h"
 
 namespace helium::backup {
 namespace {
@@ -12,19 +12,11 @@ constexpr const char* kRestoreId = "restore";
 }  // namespace
 
 state::Document restore_document(const RestoreRecord& record) {
-  const nlohmann::json body = record;
-  return {kBackupKind, kRestoreId, "", body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
+  return {kBackupKind, kRestoreId, "", json_text(record)};
 }
 
 Result<RestoreRecord> load_restore_record(const state::Cluster& cluster) {
-  const Result<state::Document> found = cluster.state().find(kBackupKind, kRestoreId);
-  if (!found && found.error().code == ErrorCode::kNotFound) return RestoreRecord();
-  if (!found) return fail(found.error());
-  try {
-    return parse_json(found->body).get<RestoreRecord>();
-  } catch (const nlohmann::json::exception& error) {
-    return fail(ErrorCode::kCorrupt, fmt::format("could not decode the record of the restore: {}", error.what()));
-  }
+  return control::load_document<RestoreRecord>(cluster, kBackupKind, kRestoreId);
 }
 
 Status check_restore_is_finished(const state::Cluster& cluster) {

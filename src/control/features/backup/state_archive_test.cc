@@ -10,7 +10,7 @@
 #include <random>
 
 #include "common/object_store/memory_store.h"
-#include "control/store/sqlite/sqlite_record_store.h"
+#include "control/store/record_store.h"
 
 namespace helium::backup {
 namespace {
@@ -41,7 +41,7 @@ class StateArchive : public testing::Test {
   std::vector<ObjectInfo> objects() { return store_.list("").value(); }
 
   MemoryStore store_;
-  state::SqliteRecordStore records_;
+  state::RecordStore records_;
   const ClusterKey key_ = new_cluster_key(std::string(32, 'a'));
   StateWriter writer_;
   state::UnixMillis now_ = 1;

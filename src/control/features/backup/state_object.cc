@@ -66,12 +66,6 @@ std::optional<StateObjectName> parse_state_object_name(std::string_view text) {
   return name_text(name) == text ? std::optional(name) : std::nullopt;
 }
 
-Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& name, const StateObject& object) {
-  StateObjectEncoder encoder;
-  encoder.add(object.text);
-  return encoder.finish(key, name, object.base_sequence, object.time);
-}
-
 StateObjectEncoder::StateObjectEncoder() : context_(ZSTD_createCCtx(), ZSTD_freeCCtx) {
   CHECK(context_ != nullptr);
   ZSTD_CCtx_setParameter(context_.get(), ZSTD_c_compressionLevel, kCompressionLevel);

@@ -50,20 +50,17 @@ struct StateObject {
   friend bool operator==(const StateObject&, const StateObject&) = default;
 };
 
-// Uses a random nonce. Returns kInvalid if the text is larger than 1 GiB.
-Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& name, const StateObject& object);
 // Returns kCorrupt for damaged bytes, kUnsupportedVersion for a later format, and kInvalid if the object was written
 // with another key or under another name.
 Result<StateObject> decode_state_object(const ClusterKey& key, const StateObjectName& name, ByteView bytes);
 
-// Does the work of encode_state_object() for a text that comes in pieces, and holds only its compressed form. Not
-// thread safe.
+// Encodes an object whose text comes in pieces, and holds only the compressed form. Not thread safe.
 class StateObjectEncoder {
  public:
   StateObjectEncoder();
   void add(std::string_view text) { compress(text, /*is_last=*/false); }
   size_t text_size() const { return text_size_; }
-  // Call it once.
+  // Call it once. It uses a random nonce, and returns kInvalid if the text is larger than 1 GiB.
   Result<Bytes> finish(const ClusterKey& key, const StateObjectName& name, uint64_t base_sequence,
                        state::UnixMillis time);
 

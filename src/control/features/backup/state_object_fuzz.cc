@@ -20,6 +20,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(!backup::decode_state_object(key, {}, forged.view()));
 
   const backup::StateObject object{.base_sequence = size, .text = std::string(text)};
-  CHECK(backup::decode_state_object(key, {}, backup::encode_state_object(key, {}, object).value()).value() == object);
+  backup::StateObjectEncoder encoder;
+  encoder.add(object.text);
+  const auto encoded = encoder.finish(key, {}, object.base_sequence, object.time).value();
+  CHECK(backup::decode_state_object(key, {}, encoded).value() == object);
   return 0;
 }

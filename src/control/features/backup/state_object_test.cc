@@ -22,6 +22,12 @@ constexpr StateObjectName kExampleName{.incarnation = 2, .sequence = 0x1b, .is_f
 ClusterKey example_key() { return parse_cluster_key(kExampleKeyText).value(); }
 StateObject example_object() { return {.base_sequence = 0x19, .time = 1'800'000'000'000, .text = R"({"secret":1})"}; }
 
+Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& name, const StateObject& object) {
+  StateObjectEncoder encoder;
+  encoder.add(object.text);
+  return encoder.finish(key, name, object.base_sequence, object.time);
+}
+
 TEST(StateObjectEncoder, JoinsPiecesThatAreLargerThanItsBuffer) {
   StateObjectEncoder encoder;
   StateObject object;

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/file.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -17,12 +16,14 @@
 #include "common/io/durable_file.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
-#include "common/wire/json_reader.h"
+#include "common/state/json_documents.h"
 #include "control/features/backup/restore_record.h"
 #include "control/features/backup/state_archive.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/etcd/marker_options.h"
 #include "common/base/text/json.h"
+#include "common/state/work_lock.h"
+#include "common/state/error_codes.h"
 
 namespace helium::backup {
 namespace {
@@ -47,27 +48,19 @@ struct UploadProgress {
   state::UnixMillis pending_since = 0;  // When an upload of later changes was first attempted, or 0.
   std::string error{};
 };
+HELIUM_FIELDS(UploadProgress, revision, uploaded_at, pending_since, error)
 
 std::filesystem::path backup_dir(const state::Cluster& cluster) { return cluster.dir() / "backup"; }
 
 UploadProgress read_progress(const state::Cluster& cluster) {
-  const auto body = try_parse_json(read_text_file(backup_dir(cluster) / "status.json").value_or(""));
-  if (!body.is_object()) return {};
-  const auto number = [&](const char* name) {
-    return static_cast<int64_t>(wire::json_field<uint64_t>(body, name).value_or(0));
-  };
-  return {number("revision"), number("uploaded_at"), number("pending_since"),
-          wire::json_field<std::string>(body, "error").value_or("")};
+  const std::string text = read_text_file(backup_dir(cluster) / "status.json").value_or("{}");
+  return decode_document<UploadProgress>("upload status", text).value_or(UploadProgress());
 }
 
 Status write_progress(const state::Cluster& cluster, const UploadProgress& progress) {
-  const nlohmann::json body{{"revision", progress.revision},
-                            {"uploaded_at", progress.uploaded_at},
-                            {"pending_since", progress.pending_since},
-                            {"error", progress.error}};
   const std::filesystem::path file = backup_dir(cluster) / "status.json", temporary = file.string() + ".tmp";
   HELIUM_ASSIGN(const Fd out, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY, 0600));
-  HELIUM_TRY(pwrite_all(out, as_bytes(body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)), 0));
+  HELIUM_TRY(pwrite_all(out, as_bytes(json_text(progress)), 0));
   return std::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename status.json", errno);
 }
 
@@ -75,14 +68,9 @@ Result<Fd> lock_uploads(const state::Cluster& cluster) {
   std::error_code ignored;  // open_file() reports the error. A removed cluster directory is not created again.
   std::filesystem::create_directory(backup_dir(cluster), ignored);
   HELIUM_ASSIGN(Fd lock, open_file(backup_dir(cluster) / "lock", O_CREAT | O_RDWR, 0600));
-  const auto deadline = std::chrono::steady_clock::now() + kUploadLockTimeout;
-  while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno("lock backup/lock", errno);
-    if (std::chrono::steady_clock::now() >= deadline)
-      return fail(ErrorCode::kTimeout, "timed out waiting for an earlier upload to the object store");
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));
-  }
-  return lock;
+  HELIUM_ASSIGN(const bool is_locked, state::try_lock_file(lock, "backup/lock", kUploadLockTimeout));
+  if (is_locked) return lock;
+  return fail(ErrorCode::kTimeout, "timed out waiting for an earlier upload to the object store");
 }
 
 // What a process keeps from one upload to the next. The upload lock already excludes other threads, so nobody waits for
@@ -121,9 +109,8 @@ bool may_upload(const state::Cluster& cluster) {
 }  // namespace
 
 Result<ClusterKey> load_cluster_key(const state::Cluster& cluster) {
-  const Result<state::Document> found = cluster.state().find(kBackupKind, kKeyId);
+  HELIUM_ASSIGN(const auto found, unless_missing(cluster.state().find(kBackupKind, kKeyId)));
   if (found) return parse_cluster_key(found->body);
-  if (found.error().code != ErrorCode::kNotFound) return fail(found.error());
   return fail(ErrorCode::kNotFound, "the cluster has no key yet", "Run 'helium start', which creates it.");
 }
 
@@ -131,9 +118,8 @@ Result<bool> ensure_cluster_key(const state::Cluster& cluster) {
   state::RecordStore& records = cluster.state().records();
   while (true) {
     HELIUM_ASSIGN(const state::Revision revision, records.revision());
-    const Result<ClusterKey> key = load_cluster_key(cluster);
+    HELIUM_ASSIGN(const auto key, unless_missing(load_cluster_key(cluster)));
     if (key) return false;
-    if (key.error().code != ErrorCode::kNotFound) return fail(key.error());
     const std::string text = format_cluster_key(new_cluster_key(cluster.config.cluster_id));
     const Result<state::Revision> committed = records.commit(revision, {{kBackupKind, kKeyId, "", text}});
     if (committed) return true;
@@ -164,10 +150,9 @@ Status upload_state(const state::Cluster& cluster) {
 
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {
   if (!may_upload(opened) || state::etcd::is_follower(opened.dir()) || upload_status(opened).is_current) return {};
-  const auto cluster = std::make_shared<state::Cluster>(std::move(opened));
-  const auto outcome = std::make_shared<std::promise<Status>>();
-  std::future<Status> uploaded = outcome->get_future();
-  HELIUM_ASSIGN(std::thread thread, start_thread([cluster, outcome] { outcome->set_value(upload_state(*cluster)); }));
+  std::packaged_task<Status()> upload([cluster = std::move(opened)] { return upload_state(cluster); });
+  std::future<Status> uploaded = upload.get_future();
+  HELIUM_ASSIGN(std::thread thread, start_thread(std::move(upload)));
   thread.detach();
   if (uploaded.wait_for(timeout) == std::future_status::ready) return uploaded.get();
   return fail(ErrorCode::kTimeout, "could not upload the control plane's state: the object store does not respond");

@@ -12,6 +12,7 @@
 #include "common/base/text/json.h"
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
+#include "common/state/error_codes.h"
 
 namespace helium::state::etcd {
 namespace {
@@ -173,8 +174,7 @@ Result<bool> Client::renew_lease(int64_t lease) const try {
 }
 
 Status Client::revoke_lease(int64_t lease) const {
-  HELIUM_TRY(call("lease/revoke", {{"ID", std::to_string(lease)}}));
-  return {};
+  return without_value(call("lease/revoke", {{"ID", std::to_string(lease)}}));
 }
 
 Result<std::vector<Member>> Client::list_members() const try {
@@ -189,18 +189,15 @@ Result<std::vector<Member>> Client::list_members() const try {
 }
 
 Status Client::add_learner(const std::string& peer_url) const {
-  HELIUM_TRY(call("cluster/member/add", {{"peerURLs", json::array({peer_url})}, {"isLearner", true}}));
-  return {};
+  return without_value(call("cluster/member/add", {{"peerURLs", json::array({peer_url})}, {"isLearner", true}}));
 }
 
 Status Client::promote(const Member& member) const {
-  HELIUM_TRY(call("cluster/member/promote", {{"ID", member.id}}));
-  return {};
+  return without_value(call("cluster/member/promote", {{"ID", member.id}}));
 }
 
 Status Client::remove(const Member& member) const {
-  HELIUM_TRY(call("cluster/member/remove", {{"ID", member.id}}));
-  return {};
+  return without_value(call("cluster/member/remove", {{"ID", member.id}}));
 }
 
 Result<bool> Client::is_raft_leader() const try {
@@ -211,8 +208,7 @@ Result<bool> Client::is_raft_leader() const try {
 }
 
 Status Client::transfer_raft_leadership(const Member& member) const {
-  HELIUM_TRY(call("maintenance/transfer-leadership", {{"targetID", member.id}}));
-  return {};
+  return without_value(call("maintenance/transfer-leadership", {{"targetID", member.id}}));
 }
 
 }  // namespace helium::state::etcd

@@ -14,7 +14,7 @@
 #include "control/store/etcd/client.h"
 #include "control/store/etcd/external.h"
 #include "common/state/nodes.h"
-#include "control/store/record_store.h"
+#include "control/store/records.h"
 
 namespace helium::state::etcd {
 

@@ -25,16 +25,4 @@ const std::set<TenantId>& TenantFilter::matches(const Cluster& cluster) {
   return matches_;
 }
 
-std::vector<const TenantConfig*> tenants_in(const ClusterConfig& config, const TenantScope& scope) {
-  std::vector<const TenantConfig*> tenants;
-  if (!scope) {
-    for (const TenantConfig& tenant : config.tenants) tenants.push_back(&tenant);
-    return tenants;
-  }
-  for (const TenantId& id : *scope) {
-    if (const TenantConfig* tenant = config.find_tenant(id)) tenants.push_back(tenant);
-  }
-  return tenants;
-}
-
 }  // namespace helium::state

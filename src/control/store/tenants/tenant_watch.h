@@ -30,9 +30,6 @@ class TenantFilter {
   std::set<TenantId> matches_;
 };
 
-// Returns the tenants of `scope` that exist.
-std::vector<const TenantConfig*> tenants_in(const ClusterConfig& config, const TenantScope& scope);
-
 // Removes the entries of the tenants of `scope` from a map whose keys are timelines, and returns them.
 template <typename T>
 std::map<TenantTimelineId, T> extract_tenants(std::map<TenantTimelineId, T>& map, const TenantScope& scope) {

@@ -1,7 +1,5 @@
 // Goal: a restore never reuses an id, keeps what has survived, and knows when commits may be lost.
 
-#include "control/restore/node_replacement.h"
-
 #include <gtest/gtest.h>
 
 #include "control/nodes/node_rules.h"
