@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include "common/base/check.h"
+#include "common/base/output.h"
 
 namespace helium::state {
 namespace {
@@ -34,6 +35,34 @@ std::string format_table(const std::vector<std::string>& header, const std::vect
     out += line + "\n";
   }
   return out;
+}
+
+std::string cell_text(const nlohmann::json& value) {
+  return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump();
+}
+
+Column::Column(const char* heading, const char* field, Format format)
+    : Column(heading, [=](const nlohmann::json& object) { return format(object.value(field, nlohmann::json())); }) {}
+
+std::string format_list(const nlohmann::json& list, const Columns& columns) {
+  std::vector<std::string> header;
+  std::vector<std::vector<std::string>> rows(list.size());
+  for (const Column& column : columns) {
+    header.push_back(column.title);
+    for (size_t i = 0; i < rows.size(); ++i) rows[i].push_back(column.text_of(list[i]));
+  }
+  return format_table(header, rows);
+}
+
+Status print_json(const nlohmann::json& value) {
+  print_line("{}", value.dump(2, ' ', false, nlohmann::json::error_handler_t::replace));
+  return {};
+}
+
+Status print_list(const nlohmann::json& list, bool as_json, const Columns& columns) {
+  if (as_json) return print_json(list);
+  print_to(stdout, "{}", format_list(list, columns));
+  return {};
 }
 
 }  // namespace helium::state
