@@ -81,16 +81,8 @@ Status list_keys(state::Cluster& cluster, bool as_json) {
   const auto format_time = [](state::UnixMillis time) {
     return time == 0 ? "never" : format_timestamp(Timestamp(Timeout(time))).substr(0, 19) + "+00";
   };
-  nlohmann::json list = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows;
+  json list = json::array();
   for (const control::ApiKey& key : keys) {
-    rows.push_back({std::to_string(key.id), key.name,
-                    key.is_restricted()        ? "branches of " + key.branches_of
-                    : key.is_read_only         ? "read"
-                    : key.runs_server_commands ? "server commands"
-                                               : "all",
-                    key.project.empty() ? "all" : key.project, format_time(key.created_at), format_time(key.used_at),
-                    key.has_expired(state::unix_millis()) ? "expired" : format_time(key.expires_at)});
     list.push_back({{"id", key.id},
                     {"name", key.name},
                     {"read_only", key.is_read_only},
@@ -102,11 +94,20 @@ Status list_keys(state::Cluster& cluster, bool as_json) {
                     {"expires_at", format_time(key.expires_at)},
                     {"expired", key.has_expired(state::unix_millis())}});
   }
-  if (as_json)
-    print_line("{}", list.dump(2));
-  else
-    print_to(stdout, "{}", state::format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
-  return {};
+  const auto rights = [](const json& key) -> std::string {
+    if (key["branches_of"] != "") return "branches of " + key.value("branches_of", "");
+    return key["read_only"] == true ? "read" : key["server_commands"] == true ? "server commands" : "all";
+  };
+  const auto project = [](const json& id) { return id == "" ? "all" : state::cell_text(id); };
+  const auto expiry = [](const json& key) { return key["expired"] == true ? "expired" : key.value("expires_at", ""); };
+  const state::Columns columns{{"ID", "id"},
+                               {"NAME", "name"},
+                               {"MAY", rights},
+                               {"PROJECT", "project", project},
+                               {"CREATED", "created_at"},
+                               {"USED", "last_used_at"},
+                               {"EXPIRES", expiry}};
+  return state::print_list(list, as_json, columns);
 }
 
 Status revoke_key(state::Cluster& cluster, const std::string& id) {

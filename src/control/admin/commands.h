@@ -98,13 +98,10 @@ struct UnitOptions {
   std::optional<double> min, max;
 };
 HELIUM_FIELDS(UnitOptions, min, max)
-struct EndpointCreateOptions {
+// What both `endpoint create` and `endpoint set` can choose.
+struct EndpointOptions {
   std::string name;
-  std::string tenant_id;
-  std::string branch_name = "main";
-  clients::PointInTime moment;  // If set, the endpoint is read-only and shows the branch as of this time or LSN.
-  bool hot_standby = false;
-  std::optional<int> pg_version;  // The PostgreSQL major version. If unset, the branch's version is used.
+
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
   std::vector<std::string> settings;  // PostgreSQL settings, each as "name=value".
@@ -115,19 +112,19 @@ struct EndpointCreateOptions {
   std::string temp_limit{};  // The maximum disk space for temporary files, such as "1GB", or "auto".
   UnitOptions units{};
 };
+
+struct EndpointCreateOptions : EndpointOptions {
+  std::string tenant_id;
+  std::string branch_name = "main";
+  clients::PointInTime moment;  // If set, the endpoint is read-only and shows the branch as of this time or LSN.
+  bool hot_standby = false;
+  std::optional<int> pg_version;  // The PostgreSQL major version. If unset, the branch's version is used.
+};
 HELIUM_FIELDS(EndpointCreateOptions, name, tenant_id, branch_name, moment, hot_standby, pg_version, pg_port, http_port,
               settings, backpressure, cache_size, temp_limit, units)
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options);
-struct EndpointSetOptions {
-  std::string name;
-  std::vector<std::string> settings;  // PostgreSQL settings to add or change, each as "name=value".
-  std::vector<std::string> unset;     // Names of the settings to remove.
-  std::vector<std::string> backpressure;
-  std::string cache_size;
-  std::string temp_limit{};
-  std::optional<uint16_t> pg_port;
-  std::optional<uint16_t> http_port;
-  UnitOptions units{};
+struct EndpointSetOptions : EndpointOptions {
+  std::vector<std::string> unset;  // Names of the settings to remove.
 };
 HELIUM_FIELDS(EndpointSetOptions, name, settings, unset, backpressure, cache_size, temp_limit, pg_port, http_port,
               units)

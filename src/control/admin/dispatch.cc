@@ -9,6 +9,7 @@
 #include "common/state/error_codes.h"
 #include "common/base/failpoint.h"
 #include "common/state/notice.h"
+#include <boost/preprocessor/stringize.hpp>
 
 namespace helium::admin {
 namespace {
@@ -16,8 +17,7 @@ namespace {
 using namespace std::chrono_literals;
 
 template <typename... Parameters>
-Status call_with(Status (*command)(state::Cluster&, Parameters...), state::Cluster& cluster,
-                 const nlohmann::json& arguments) {
+Status call_with(Status (*command)(state::Cluster&, Parameters...), state::Cluster& cluster, const json& arguments) {
   if (arguments.contains(std::to_string(sizeof...(Parameters) + 1)))
     return fail(ErrorCode::kInvalid, "the server's release does not know all options of this command");
   return [&](std::decay_t<Parameters>... values) -> Status {
@@ -32,81 +32,27 @@ Status call_with(Status (*command)(state::Cluster&, Parameters...), state::Clust
 }
 
 Status call_by_name(state::Cluster& cluster, const CommandRequest& request) {
-#define HELIUM_COMMAND(function) \
-  if (request.name == #function) return call_with(function, cluster, request.arguments)
-  HELIUM_COMMAND(create_tenant);
-  HELIUM_COMMAND(list_tenants);
-  HELIUM_COMMAND(set_default_tenant);
-  HELIUM_COMMAND(create_timeline);
-  HELIUM_COMMAND(branch_timeline);
-  HELIUM_COMMAND(list_timelines);
-  HELIUM_COMMAND(rebuild_timeline);
-  HELIUM_COMMAND(delete_timeline);
-  HELIUM_COMMAND(promote_timeline);
-  HELIUM_COMMAND(set_timeline_archived);
-  HELIUM_COMMAND(delete_tenant);
-  HELIUM_COMMAND(set_tenant_attached);
-  HELIUM_COMMAND(restore_timeline);
-  HELIUM_COMMAND(configure_tenant);
-  HELIUM_COMMAND(run_tenant_maintenance);
-  HELIUM_COMMAND(show_lsn_at);
-  HELIUM_COMMAND(show_sizes);
-  HELIUM_COMMAND(evict_timeline);
-  HELIUM_COMMAND(create_endpoint);
-  HELIUM_COMMAND(set_endpoint);
-  HELIUM_COMMAND(start_endpoint);
-  HELIUM_COMMAND(start_all_endpoints);
-  HELIUM_COMMAND(restart_endpoint);
-  HELIUM_COMMAND(stop_endpoint);
-  HELIUM_COMMAND(check_endpoint_is_in);
-  HELIUM_COMMAND(endpoint_status);
-  HELIUM_COMMAND(list_endpoints);
-  HELIUM_COMMAND(verify_branch);
-  HELIUM_COMMAND(drain_pageserver);
-  HELIUM_COMMAND(migrate_tenant);
-  HELIUM_COMMAND(drain_node);
-  HELIUM_COMMAND(undrain_node);
-  HELIUM_COMMAND(move_endpoint_to_node);
-  HELIUM_COMMAND(remove_node);
-  HELIUM_COMMAND(list_nodes);
-  HELIUM_COMMAND(finalize_upgrade);
-  HELIUM_COMMAND(print_join_token);
-  HELIUM_COMMAND(revoke_join_tokens);
-  HELIUM_COMMAND(rotate_keys);
-  HELIUM_COMMAND(show_control_token);
-  HELIUM_COMMAND(make_replica_token);
-  HELIUM_COMMAND(revoke_replica);
-  HELIUM_COMMAND(create_key);
-  HELIUM_COMMAND(list_keys);
-  HELIUM_COMMAND(revoke_key);
-  HELIUM_COMMAND(print_console_link);
-  HELIUM_COMMAND(list_users);
-  HELIUM_COMMAND(invite_user);
-  HELIUM_COMMAND(set_role);
-  HELIUM_COMMAND(set_operator);
-  HELIUM_COMMAND(remove_user);
-  HELIUM_COMMAND(list_organizations);
-  HELIUM_COMMAND(create_organization);
-  HELIUM_COMMAND(move_project);
-  HELIUM_COMMAND(show_sso);
-  HELIUM_COMMAND(set_sso);
-  HELIUM_COMMAND(disable_sso);
-  HELIUM_COMMAND(confirm_restore);
-  HELIUM_COMMAND(recover_timeline);
-  HELIUM_COMMAND(adopt_timeline);
-  HELIUM_COMMAND(print_connection_string);
-  HELIUM_COMMAND(print_socket);
-  HELIUM_COMMAND(configure_placement);
-  HELIUM_COMMAND(isolate_cluster);
-  HELIUM_COMMAND(store_settings);
-  HELIUM_COMMAND(add_pageserver);
-  HELIUM_COMMAND(remove_pageserver);
-  HELIUM_COMMAND(add_safekeeper);
-  HELIUM_COMMAND(replace_safekeeper);
-  HELIUM_COMMAND(update_started_storage);
-  HELIUM_COMMAND(finish_start);
-  HELIUM_COMMAND(start_endpoints);
-  HELIUM_COMMAND(register_import);
+#define HELIUM_COMMAND(round, unused, function) \
+  if (request.name == BOOST_PP_STRINGIZE(function)) return call_with(function, cluster, request.arguments);
+#define HELIUM_COMMANDS(...) BOOST_PP_SEQ_FOR_EACH(HELIUM_COMMAND, ~, BOOST_PP_VARIADIC_TO_SEQ(__VA_ARGS__))
+  HELIUM_COMMANDS(create_tenant, list_tenants, set_default_tenant, configure_tenant, run_tenant_maintenance,
+                  set_tenant_attached, migrate_tenant, delete_tenant);
+  HELIUM_COMMANDS(create_timeline, branch_timeline, list_timelines, rebuild_timeline, restore_timeline,
+                  promote_timeline, set_timeline_archived, evict_timeline, delete_timeline, recover_timeline,
+                  adopt_timeline, register_import, show_lsn_at, show_sizes, verify_branch);
+  HELIUM_COMMANDS(create_endpoint, set_endpoint, start_endpoint, start_endpoints, start_all_endpoints, restart_endpoint,
+                  stop_endpoint, move_endpoint_to_node, check_endpoint_is_in, endpoint_status, list_endpoints,
+                  print_connection_string, print_socket);
+  HELIUM_COMMANDS(add_pageserver, drain_pageserver, remove_pageserver, add_safekeeper, replace_safekeeper,
+                  update_started_storage);
+  HELIUM_COMMANDS(list_nodes, drain_node, undrain_node, remove_node, print_join_token, revoke_join_tokens);
+  HELIUM_COMMANDS(finish_start, finalize_upgrade, confirm_restore, configure_placement, isolate_cluster,
+                  store_settings);
+  HELIUM_COMMANDS(rotate_keys, show_control_token, make_replica_token, revoke_replica, create_key, list_keys,
+                  revoke_key);
+  HELIUM_COMMANDS(print_console_link, list_users, invite_user, set_role, set_operator, remove_user, list_organizations,
+                  create_organization, move_project, show_sso, set_sso, disable_sso);
+#undef HELIUM_COMMANDS
 #undef HELIUM_COMMAND
   return fail(ErrorCode::kInvalid, "the server's release does not have this command");
 }
@@ -148,7 +94,7 @@ Status catch_command_errors(const std::function<Status()>& command) try {
   return command();
 } catch (const std::filesystem::filesystem_error& error) {
   return fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
-} catch (const nlohmann::json::exception&) {
+} catch (const json::exception&) {
   // The exception's text is not shown, because a hostile agent can choose parts of it.
   return fail(ErrorCode::kCorrupt, "a daemon or an endpoint has sent a response with an unexpected format",
               "Check that it runs the same release as this command, and restart it.");

@@ -33,30 +33,12 @@
 namespace helium::admin {
 namespace {
 
-using nlohmann::json;
-
-Status print_restart_note_if_running(const state::Cluster& cluster, const state::Endpoint& endpoint) {
-  if (!control::find_compute(cluster, endpoint)) return {};
-  print_line(
-      "endpoint {} is still running with its previous settings. Run 'helium endpoint restart {}' to apply the change.",
-      endpoint.name, endpoint.name);
-  return {};
-}
-
 // Rejects a port that the user chose if it is in use, because a start on that port would fail.
 Status check_chosen_port(const state::Cluster& cluster, std::optional<uint16_t> port) {
   if (!port || process::is_port_free({state::endpoint_host(cluster.config), *port})) return {};
   return fail(ErrorCode::kExists,
               fmt::format("port {} is taken by {}", *port, process::describe(process::find_port_user(*port))),
               "Choose another port.");
-}
-
-Status add_settings(state::Endpoint& endpoint, const std::vector<std::string>& texts) {
-  for (const std::string& text : texts) {
-    HELIUM_ASSIGN(auto setting, state::parse_setting(text));
-    endpoint.settings.insert_or_assign(std::move(setting.first), std::move(setting.second));
-  }
-  return {};
 }
 
 // Parses the value `text` of a size option into `stored_bytes`. An empty text changes nothing, and "auto" is stored as
@@ -173,6 +155,20 @@ Result<state::Endpoint> prepare_endpoint(state::Cluster& cluster, const std::str
   return endpoint;
 }
 
+Status apply_options(const state::ClusterConfig& config, const EndpointOptions& options, state::Endpoint& endpoint) {
+  for (const std::string& text : options.settings) {
+    HELIUM_ASSIGN(const auto setting, state::parse_setting(text));
+    endpoint.settings[setting.first] = setting.second;
+  }
+  HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
+  HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
+  HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
+  endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
+  endpoint.http_port = options.http_port.value_or(endpoint.http_port);
+  endpoint.has_fixed_ports |= options.pg_port || options.http_port;
+  return set_units(config, options.units, endpoint);
+}
+
 }  // namespace
 
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options) {
@@ -187,23 +183,13 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
                             *options.pg_version),
                 "Omit --pg-version.");
   }
-  state::Endpoint endpoint;
-  endpoint.name = options.name;
-  endpoint.tenant = tenant->id;
+  state::Endpoint endpoint{.name = options.name, .tenant = tenant_id};
   endpoint.set_branch(*timeline);
   HELIUM_TRY(control::check_may_start(cluster, endpoint));
   HELIUM_TRY(choose_mode(cluster, options, *timeline, endpoint));
-  HELIUM_TRY(add_settings(endpoint, options.settings));
-  HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
-  HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
-  HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
   endpoint.api_settings.min_units = control::default_min_units(cluster.config);
-  HELIUM_TRY(set_units(cluster.config, options.units, endpoint));
-  endpoint.has_fixed_ports = options.pg_port || options.http_port;
-  if (options.pg_port && options.http_port) {
-    endpoint.pg_port = *options.pg_port;
-    endpoint.http_port = *options.http_port;
-  } else {
+  HELIUM_TRY(apply_options(cluster.config, options, endpoint));
+  if (!options.pg_port || !options.http_port) {
     const Result<state::Endpoint> existing = control::find_endpoint(cluster, options.name);
     HELIUM_ASSIGN(const auto ports, existing ? std::pair(existing->pg_port, existing->http_port)
                                              : control::choose_endpoint_ports(cluster));
@@ -228,8 +214,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
     plan_endpoint_step(operation, "create_compute", endpoint, control::put_endpoint_step(endpoint));
     return {};
   };
-  HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
-  return {};
+  return change_tenant(cluster, tenant_id, plan);
 }
 
 Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) {
@@ -254,14 +239,8 @@ Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) 
                                                     endpoint.name, name, state::join_names(names)));
     }
   }
-  HELIUM_TRY(add_settings(endpoint, options.settings));
-  HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
-  HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
-  HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
-  HELIUM_TRY(set_units(cluster.config, options.units, endpoint));
-  endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
-  endpoint.http_port = options.http_port.value_or(endpoint.http_port);
-  endpoint.has_fixed_ports |= options.pg_port || options.http_port;
+  HELIUM_TRY(apply_options(cluster.config, options, endpoint));
+
   HELIUM_TRY(control::check_ports_unused(cluster, endpoint));
   if (endpoint.pg_port != before.pg_port) HELIUM_TRY(check_chosen_port(cluster, endpoint.pg_port));
   if (endpoint.http_port != before.http_port) {
@@ -289,7 +268,11 @@ Status set_endpoint(state::Cluster& cluster, const EndpointSetOptions& options) 
   if (cluster.config.compute_limits.enabled && endpoint.api_settings != before.api_settings)
     print_line(
         "The limits on processor time and memory change within seconds. Everything else changes at the next start.");
-  return print_restart_note_if_running(cluster, before);
+  if (control::find_compute(cluster, before))
+    print_line("endpoint {0} is still running with its previous settings. Run 'helium endpoint restart {0}' to "
+               "apply the change.",
+               before.name);
+  return {};
 }
 
 Status start_endpoint(state::Cluster& cluster, const std::string& name, bool take_over,
@@ -308,30 +291,21 @@ Status start_endpoint(state::Cluster& cluster, const std::string& name, bool tak
 }
 
 Status start_all_endpoints(state::Cluster& cluster) {
+  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
+  if (endpoints.empty())
+    return fail(ErrorCode::kNotFound, "there are no endpoints", "Create one with 'helium endpoint create NAME'.");
   // The name of the primary endpoint to start on each branch: the one that ran last, or else the first by name.
   std::map<TimelineId, std::string> chosen;
+  for (const state::Endpoint& each : endpoints) {
+    if (each.is_primary() && (each.autostart || !chosen.contains(each.timeline))) chosen[each.timeline] = each.name;
+  }
   std::vector<std::string> names;
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (!endpoint.is_primary()) {
-      names.push_back(endpoint.name);
-      continue;
-    }
-    const auto [entry, is_new] = chosen.emplace(endpoint.timeline, endpoint.name);
-    if (is_new) continue;
-    if (endpoint.autostart) {
-      entry->second = endpoint.name;
-    }
+  for (const state::Endpoint& each : endpoints) {
+    if (const std::string& primary = chosen[each.timeline]; !each.is_primary() || primary == each.name)
+      names.push_back(each.name);
+    else
+      print_line("endpoint {} is not started, because {} serves branch '{}'", each.name, primary, each.branch_name);
   }
-  if (chosen.empty() && names.empty())
-    return fail(ErrorCode::kNotFound, "there are no endpoints", "Create one with 'helium endpoint create NAME'.");
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (!endpoint.is_primary()) continue;
-    const std::string& other = chosen.at(endpoint.timeline);
-    if (other != endpoint.name)
-      print_line("endpoint {} is not started, because {} serves branch '{}'", endpoint.name, other,
-                 endpoint.branch_name);
-  }
-  for (const auto& [timeline, name] : chosen) names.push_back(name);
   std::ranges::sort(names);
   return control::start_endpoints(cluster, names);
 }
@@ -397,18 +371,11 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
     only = tenant->id;
   }
   json list = json::array();
-  std::vector<std::vector<std::string>> rows;
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (only && endpoint.tenant != *only) continue;
     const state::ComputeState found = control::compute_state(cluster, endpoint);
-    const json lsn = listed_lsn(cluster, endpoint, found);
-    const std::string address = state::postgres_address(cluster, endpoint);
-    const std::string state = control::describe_state(cluster, endpoint, found);
-    rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name,
-                    lsn.is_string() ? lsn.get<std::string>() : "-",
-                    endpoint.is_primary() ? state : fmt::format("{} ({})", state, mode_name(endpoint.mode))});
     list.push_back({{"name", endpoint.name},
-                    {"address", address},
+                    {"address", state::postgres_address(cluster, endpoint)},
                     {"http_port", endpoint.http_port},
                     {"connection_string", node::direct_uri(cluster, endpoint)},
                     {"tenant_id", to_string(endpoint.tenant)},
@@ -416,21 +383,18 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
                     {"branch_name", endpoint.branch_name},
                     {"pg_version", endpoint.pg_version},
                     {"mode", mode_name(endpoint.mode)},
-                    {"lsn", lsn},
+                    {"lsn", listed_lsn(cluster, endpoint, found)},
                     {"settings", endpoint.settings},
-                    {"status", state}});
-    if (!cluster.config.has_network()) continue;
-    rows.back().insert(rows.back().begin() + 1, state::node_name_of(cluster.config, endpoint));
-    list.back()["node"] = rows.back()[1];
+                    {"status", control::describe_state(cluster, endpoint, found)}});
+    if (cluster.config.has_network()) list.back()["node"] = state::node_name_of(cluster.config, endpoint);
   }
-  if (as_json) {
-    print_line("{}", list.dump(2));
-  } else {
-    std::vector<std::string> header{"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"};
-    if (cluster.config.has_network()) header.insert(header.begin() + 1, "NODE");
-    print_to(stdout, "{}", state::format_table(header, rows));
-  }
-  return {};
+  const auto status = [](const json& each) {
+    return each.value("status", "") + (each["mode"] == "primary" ? "" : " (" + each.value("mode", "") + ")");
+  };
+  state::Columns columns{{"ENDPOINT", "name"},           {"ADDRESS", "address"}, {"TIMELINE", "timeline_id"},
+                         {"BRANCH NAME", "branch_name"}, {"LSN", "lsn"},         {"STATUS", status}};
+  if (cluster.config.has_network()) columns.emplace(columns.begin() + 1, "NODE", "node");
+  return state::print_list(list, as_json, columns);
 }
 
 }  // namespace helium::admin

@@ -13,8 +13,6 @@
 namespace helium::admin {
 namespace {
 
-using nlohmann::json;
-
 // Returns the status that the agent reports, if it responds, extended with fields from the cluster's state.
 json status_of(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   const state::ClusterConfig& config = cluster.config;
@@ -39,9 +37,7 @@ json status_of(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   return status;
 }
 
-std::string display_value(const json& value) {
-  return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump();
-}
+using state::cell_text;
 std::string display_size(const json& bytes) { return bytes.is_number() ? format_size(bytes.get<uint64_t>()) : "-"; }
 double seconds_of(const json& value) { return value.is_number() ? value.get<double>() : 0; }
 
@@ -58,28 +54,28 @@ void print_cache(json& cache) {
   print_pinned(pinned["maps"], "of free space maps, visibility maps and SLRUs");
   print_pinned(pinned["kept"], "that WAL does not describe (index builds, sequences)");
   print_pinned(pinned["held"],
-               "until transactions end; the oldest has virtualxid " + display_value(cache["oldest_virtualxid"]));
+               "until transactions end; the oldest has virtualxid " + cell_text(cache["oldest_virtualxid"]));
   if (cache["stalled"] == true)
     print_pinned(cache["unstored_bytes"], "until the pageserver confirms that it has them, which is overdue");
   const double hits = cache.value("hits", 0.0), reads = hits + cache.value("misses", 0.0);
   if (reads > 0) print_line("hit ratio    {:.1f} % of {:.0f} blocks read since the start", 100 * hits / reads, reads);
   if (cache["fetches"] == 0) return;
   print_line("fetches      {} waited for: half within {:.2f} ms, 99 % within {:.2f} ms, the longest {:.2f} ms",
-             display_value(cache["fetches"]), 1000 * seconds_of(cache["fetch_p50_seconds"]),
+             cell_text(cache["fetches"]), 1000 * seconds_of(cache["fetch_p50_seconds"]),
              1000 * seconds_of(cache["fetch_p99_seconds"]), 1000 * seconds_of(cache["fetch_max_seconds"]));
 }
 
 void print_waits(json& waits) {
   constexpr size_t kMaxWaitsShown = 10;
   for (size_t i = 0; i < std::min(waits.size(), kMaxWaitsShown); ++i)
-    print_line("process      {} has waited {:.1f} s for {}", display_value(waits[i]["pid"]),
-               seconds_of(waits[i]["seconds"]), display_value(waits[i]["for"]));
+    print_line("process      {} has waited {:.1f} s for {}", cell_text(waits[i]["pid"]),
+               seconds_of(waits[i]["seconds"]), cell_text(waits[i]["for"]));
   if (waits.size() > kMaxWaitsShown)
     print_line("             and {} more; --json shows all", waits.size() - kMaxWaitsShown);
 }
 
 void print_backpressure(json& pressure) {
-  if (const std::string cause = display_value(pressure["slowed_by"]); pressure.contains(cause)) {
+  if (const std::string cause = cell_text(pressure["slowed_by"]); pressure.contains(cause)) {
     print_line("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver has not {} {} of it",
                1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, display_size(pressure[cause]["lag_bytes"]));
   } else {
@@ -90,7 +86,7 @@ void print_backpressure(json& pressure) {
   std::vector<std::vector<std::string>> rows;
   for (const char* name : {"received", "flushed", "uploaded"}) {
     json& lag = pressure[name];
-    rows.push_back({name, display_value(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]),
+    rows.push_back({name, cell_text(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]),
                     display_size(lag["hard_bytes"])});
   }
   print_to(stdout, "\n{}", state::format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
@@ -98,56 +94,53 @@ void print_backpressure(json& pressure) {
 
 void print_position(json& status) {
   if (status["mode"] == "primary") {
-    return print_line("WAL          sent up to {}, committed up to {}, in term {}",
-                      display_value(status["shipped_lsn"]), display_value(status["lsn"]),
-                      display_value(status["term"]));
+    return print_line("WAL          sent up to {}, committed up to {}, in term {}", cell_text(status["shipped_lsn"]),
+                      cell_text(status["lsn"]), cell_text(status["term"]));
   }
   if (json& standby = status["standby"]; standby.is_object()) {
-    print_line("WAL          replayed up to {}, received up to {}, committed up to {}", display_value(status["lsn"]),
-               display_value(standby["received_lsn"]), display_value(standby["commit_lsn"]));
+    print_line("WAL          replayed up to {}, received up to {}, committed up to {}", cell_text(status["lsn"]),
+               cell_text(standby["received_lsn"]), cell_text(standby["commit_lsn"]));
     print_line("lag          {:.1f} s, {}{}", seconds_of(standby["lag_seconds"]), display_size(standby["lag_bytes"]),
                standby["safekeeper"].is_null() ? " or more, not connected to a safekeeper"
-                                               : ", following safekeeper " + display_value(standby["safekeeper"]));
-    print_line("feedback     {}", display_value(standby["feedback"]));
+                                               : ", following safekeeper " + cell_text(standby["safekeeper"]));
+    print_line("feedback     {}", cell_text(standby["feedback"]));
   } else {
-    print_line("reads at     {}", display_value(status["lsn"]));
+    print_line("reads at     {}", cell_text(status["lsn"]));
   }
-  if (status["lease_valid_until"] != "")
-    print_line("lease        until {}", display_value(status["lease_valid_until"]));
+  if (status["lease_valid_until"] != "") print_line("lease        until {}", cell_text(status["lease_valid_until"]));
 }
 
 void print_cache_start(json& start, json& prewarm) {
   if (start["warm"] == true)
     print_line("start        warm, with {} of blocks", display_size(start["adopted_bytes"]));
   else
-    print_line("start        cold: {}", display_value(start["why_cold"]));
+    print_line("start        cold: {}", cell_text(start["why_cold"]));
   if (prewarm["state"] == "none") return;
   print_line("prewarm      {}: {} of {} blocks",
-             prewarm["state"] == "full" ? "stopped at the cache's limit" : display_value(prewarm["state"]),
-             display_value(prewarm["done_blocks"]), display_value(prewarm["listed_blocks"]));
+             prewarm["state"] == "full" ? "stopped at the cache's limit" : cell_text(prewarm["state"]),
+             cell_text(prewarm["done_blocks"]), cell_text(prewarm["listed_blocks"]));
 }
 
 void print_endpoint_status(json status) {
   const auto connection_suffix = [](json& peer) { return peer["connected"] == false ? ", not connected" : ""; };
   json& pageserver = status["pageserver"];
-  print_line("endpoint     {}, on branch '{}'", display_value(status["endpoint"]),
-             display_value(status["branch_name"]));
-  print_line("mode         {}", display_value(status["mode"]));
-  print_line("state        {}", display_value(status["status"]));
-  print_line("pageserver   {} at {}{}", display_value(pageserver["id"]), display_value(pageserver["address"]),
+  print_line("endpoint     {}, on branch '{}'", cell_text(status["endpoint"]), cell_text(status["branch_name"]));
+  print_line("mode         {}", cell_text(status["mode"]));
+  print_line("state        {}", cell_text(status["status"]));
+  print_line("pageserver   {} at {}{}", cell_text(pageserver["id"]), cell_text(pageserver["address"]),
              connection_suffix(pageserver));
   if (!status.contains("lsn")) return;
   if (status["start"].is_object()) print_cache_start(status["start"], status["prewarm"]);
   print_position(status);
   for (json& each : status["safekeepers"]) {
     const std::string lag = each["lag_bytes"] > 0 ? fmt::format(", {} behind", display_size(each["lag_bytes"])) : "";
-    print_line("safekeeper   {} has {}{}{}", display_value(each["id"]), display_value(each["flush_lsn"]), lag,
+    print_line("safekeeper   {} has {}{}{}", cell_text(each["id"]), cell_text(each["flush_lsn"]), lag,
                connection_suffix(each));
   }
   if (status["cache"].is_object()) print_cache(status["cache"]);
-  if (status["waiting_for"] != "") print_line("waiting for  {}", display_value(status["waiting_for"]));
+  if (status["waiting_for"] != "") print_line("waiting for  {}", cell_text(status["waiting_for"]));
   print_waits(status["waits"]);
-  if (status["error"] != "") print_line("last error   {}", display_value(status["error"]));
+  if (status["error"] != "") print_line("last error   {}", cell_text(status["error"]));
   if (status["backpressure"].is_object()) print_backpressure(status["backpressure"]);
 }
 
@@ -156,10 +149,8 @@ void print_endpoint_status(json status) {
 Status endpoint_status(state::Cluster& cluster, const std::string& name, bool as_json) {
   HELIUM_ASSIGN(const state::Endpoint endpoint, control::load_endpoint(cluster, name));
   const json status = status_of(cluster, endpoint);
-  if (as_json)
-    print_line("{}", status.dump(2));
-  else
-    print_endpoint_status(status);
+  if (as_json) return state::print_json(status);
+  print_endpoint_status(status);
   return {};
 }
 

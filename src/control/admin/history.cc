@@ -14,12 +14,9 @@
 namespace helium::admin {
 namespace {
 
-using nlohmann::json;
-
 // Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first.
 Status for_each_branch(state::Cluster& cluster, const BranchSelector& selector,
-                       const std::function<Status(const state::ClusterConfig&, const TenantTimelineId&,
-                                                  const state::TimelineConfig&)>& action) {
+                       const std::function<Status(const TenantTimelineId&, const state::TimelineConfig&)>& action) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   if (!selector.name.empty()) HELIUM_TRY(clients::find_branch(*tenant, selector.name));
   HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
@@ -28,7 +25,7 @@ Status for_each_branch(state::Cluster& cluster, const BranchSelector& selector,
     HELIUM_TRY(state::check_not_interrupted());
     if (control::is_hidden_snapshot(timeline.branch)) continue;
     if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
-      keep_first_error(first_error, action(cluster.config, {tenant->id, timeline.id}, timeline));
+      keep_first_error(first_error, action({tenant->id, timeline.id}, timeline));
   }
   return first_error;
 }
@@ -99,82 +96,72 @@ Status configure_tenant(state::Cluster& cluster, const TenantConfigOptions& opti
   HELIUM_ASSIGN(const json response, changes.empty() ? clients::call_pageserver(cluster.config, "GET", path)
                                                      : clients::call_pageserver(cluster.config, "PUT", path, changes));
   const uint64_t max_bytes = clients::number_field(response, "pitr_max_bytes");
-  if (options.as_json)
-    print_line("{}", response.dump(2));
-  else
-    print_line("pitr-interval  {}\npitr-max-size  {}",
-               format_duration(clients::number_field(response, "pitr_interval_seconds")),
-               max_bytes == 0 ? "no limit" : format_size(max_bytes));
+  if (options.as_json) return state::print_json(response);
+  print_line("pitr-interval  {}\npitr-max-size  {}",
+             format_duration(clients::number_field(response, "pitr_interval_seconds")),
+             max_bytes == 0 ? "no limit" : format_size(max_bytes));
   return {};
 }
 
 Status run_tenant_maintenance(state::Cluster& cluster, const BranchSelector& selector, MaintenanceKind kind) {
-  return for_each_branch(cluster, selector, [&](const auto& config, const auto& id, const auto& timeline) {
-    return run_branch_maintenance(config, id, timeline, kind);
+  return for_each_branch(cluster, selector, [&](const auto& id, const auto& timeline) {
+    return run_branch_maintenance(cluster.config, id, timeline, kind);
   });
 }
 
 Status show_lsn_at(state::Cluster& cluster, const BranchSelector& selector, const std::string& time) {
-  return for_each_branch(cluster, selector,
-                         [&](const state::ClusterConfig& config, const TenantTimelineId& id,
-                             const state::TimelineConfig& timeline) -> Status {
-                           HELIUM_ASSIGN(const clients::BranchPoint point,
-                                         clients::choose_branch_point(config, id.tenant, timeline, {.time = time}));
-                           print_line("{}", to_string(point.lsn));
-                           return {};
-                         });
+  return for_each_branch(cluster, selector, [&](const auto& id, const auto& timeline) -> Status {
+    HELIUM_ASSIGN(const clients::BranchPoint point,
+                  clients::choose_branch_point(cluster.config, id.tenant, timeline, {.time = time}));
+    print_line("{}", to_string(point.lsn));
+    return {};
+  });
 }
 
 Status show_sizes(state::Cluster& cluster, const BranchSelector& selector, bool as_json) {
   json list = json::array();
-  std::vector<std::vector<std::string>> rows;
   // After one failure, stop requesting WAL sizes, so an unreachable object store times out only once.
   Result<json> wal = json::object();
-  Status done = for_each_branch(
-      cluster, selector,
-      [&](const state::ClusterConfig& config, const TenantTimelineId& id,
-          const state::TimelineConfig& timeline) -> Status {
-        HELIUM_ASSIGN(json size, clients::call_pageserver(config, "GET", clients::timeline_path(id) + "/size"));
-        HELIUM_ASSIGN(const Lsn oldest, clients::lsn_field(size, "oldest_lsn"));
-        std::vector<std::string>& row = rows.emplace_back(1, timeline.branch_name);
-        for (const char* name : {"logical_bytes", "physical_bytes", "history_bytes", "resident_bytes"})
-          row.push_back(format_size(clients::number_field(size, name)));
-        if (size.value("is_archived", false)) row[0] += " (archived)";
-        row.push_back(to_string(oldest));
-        if (wal) wal = stored_wal(config, id);
-        if (wal && wal->is_object()) size.update(*wal);
-        row.push_back(wal ? format_size(clients::number_field(size, "wal_bytes")) : "?");
-        row.push_back(size["wal_held_by"].is_string() ? size["wal_held_by"].get<std::string>() : "?");
-        size["branch_name"] = timeline.branch_name;
-        size["timeline_id"] = to_string(id.timeline);
-        list.push_back(std::move(size));
-        return {};
-      });
-  if (!done && rows.empty()) return done;
+  Status done = for_each_branch(cluster, selector, [&](const auto& id, const auto& timeline) -> Status {
+    HELIUM_ASSIGN(json size, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id) + "/size"));
+    HELIUM_TRY(clients::lsn_field(size, "oldest_lsn"));
+    if (wal) wal = stored_wal(cluster.config, id);
+    if (wal && wal->is_object()) size.update(*wal);
+    size.emplace("wal_held_by", nullptr);
+    size["branch_name"] = timeline.branch_name;
+    size["timeline_id"] = to_string(id.timeline);
+    list.push_back(std::move(size));
+    return {};
+  });
+  if (!done && list.empty()) return done;
   if (!wal) print_progress("could not determine how much WAL is retained: {}", wal.error().full_text());
-  if (as_json)
-    print_line("{}", list.dump(2));
-  else
-    print_to(stdout, "{}",
-             state::format_table(
-                 {"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
+  const auto name = [](const json& each) {
+    return each.value("branch_name", "") + (each.value("is_archived", false) ? " (archived)" : "");
+  };
+  const auto size = [](const json& bytes) { return bytes.is_number() ? format_size(bytes) : "?"; };
+  const auto holder = [](const json& text) { return text.is_string() ? text.get<std::string>() : "?"; };
+  const state::Columns columns{{"BRANCH", name},
+                               {"LOGICAL", "logical_bytes", size},
+                               {"PHYSICAL", "physical_bytes", size},
+                               {"HISTORY", "history_bytes", size},
+                               {"ON DISK", "resident_bytes", size},
+                               {"OLDEST LSN", "oldest_lsn"},
+                               {"WAL", "wal_bytes", size},
+                               {"HELD BY", "wal_held_by", holder}};
+  HELIUM_TRY(state::print_list(list, as_json, columns));
   return done;
 }
 
 Status evict_timeline(state::Cluster& cluster, const BranchSelector& selector) {
-  return for_each_branch(
-      cluster, selector,
-      [&](const state::ClusterConfig& config, const TenantTimelineId& id,
-          const state::TimelineConfig& timeline) -> Status {
-        const state::WaitNotice notice("all layers to be uploaded to the object store");
-        HELIUM_TRY(clients::call_pageserver(config, "PUT", clients::timeline_path(id) + "/evict", nullptr,
-                                            clients::kBulkTimeout));
-        print_line(
-            "evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
-            "read",
-            timeline.branch_name);
-        return {};
-      });
+  return for_each_branch(cluster, selector, [&](const auto& id, const auto& timeline) -> Status {
+    const state::WaitNotice notice("all layers to be uploaded to the object store");
+    HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::timeline_path(id) + "/evict", nullptr,
+                                        clients::kBulkTimeout));
+    print_line("evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
+               "read",
+               timeline.branch_name);
+    return {};
+  });
 }
 
 }  // namespace helium::admin

@@ -8,15 +8,21 @@
 #include "control/clients/timelines.h"
 
 namespace helium::admin {
-namespace {
 
 // Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
 // when its first endpoint starts.
-Result<state::TimelineConfig> add_imported_branch(state::Cluster& cluster, const TenantTimelineId& id,
-                                                  const std::string& name, const control::Catalog& catalog) {
+Status register_import(state::Cluster& cluster, const BranchSelector& branch, TenantId tenant_id,
+                       TimelineId timeline_id, const std::string& report) {
+  HELIUM_ASSIGN(const state::WorkLock lock, clients::lock_end_of_import(cluster, timeline_id));
+  const size_t line_end = report.find('\n');
+  HELIUM_ASSIGN(const control::Catalog catalog,
+                control::merge_catalog({}, report.substr(0, line_end), state::unix_millis()));
+  const std::string notes = "Check the following before you use the branch:\n" + report.substr(line_end + 1);
+
+  const TenantTimelineId id{tenant_id, timeline_id};
+  const std::string& name = branch.name;
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const nlohmann::json timeline_info,
-                clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
+  HELIUM_ASSIGN(const json timeline_info, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
   state::TimelineConfig timeline;
   timeline.id = id.timeline;
   timeline.branch.id = state::readable_id("br", to_string(id.timeline));
@@ -33,22 +39,9 @@ Result<state::TimelineConfig> add_imported_branch(state::Cluster& cluster, const
     return {};
   };
   HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
-  return timeline;
-}
 
-}  // namespace
-
-Status register_import(state::Cluster& cluster, const BranchSelector& branch, TenantId tenant, TimelineId timeline_id,
-                       const std::string& report) {
-  HELIUM_ASSIGN(const state::WorkLock lock, clients::lock_end_of_import(cluster, timeline_id));
-  const size_t line_end = report.find('\n');
-  HELIUM_ASSIGN(const control::Catalog catalog,
-                control::merge_catalog({}, report.substr(0, line_end), state::unix_millis()));
-  const std::string notes = "Check the following before you use the branch:\n" + report.substr(line_end + 1);
-  HELIUM_ASSIGN(const state::TimelineConfig timeline,
-                add_imported_branch(cluster, {tenant, timeline_id}, branch.name, catalog));
   print_line("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id),
-             timeline.pg_version, to_string(timeline.start_lsn), to_string(tenant), timeline.branch_name);
+             timeline.pg_version, to_string(timeline.start_lsn), to_string(tenant_id), timeline.branch_name);
   print_line("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
              "{0}{2}'.",
              timeline.branch_name, notes, branch.tenant_id.empty() ? "" : " --tenant-id " + branch.tenant_id);

@@ -97,7 +97,7 @@ Status check_may_delete(const state::TenantConfig& tenant, const state::Timeline
               "First make another branch the default through the API.");
 }
 
-Result<nlohmann::json> put_and_wait(const state::Cluster& cluster, const std::string& path) {
+Result<json> put_and_wait(const state::Cluster& cluster, const std::string& path) {
   const state::WaitNotice notice("the pageserver and the object store");
   return clients::call_pageserver(cluster.config, "PUT", path, nullptr, clients::kBulkTimeout);
 }
@@ -238,9 +238,9 @@ Status set_tenant_attached(state::Cluster& cluster, const std::string& tenant_id
   };
   HELIUM_TRY(change_tenant(cluster, id, plan));
   print_line("tenant {} is {}", to_string(id),
-             attached ? "attached"
-                      : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
-                        "attach it again");
+             attached
+                 ? "attached"
+                 : "detached, and is stored only in the object store. Run 'helium tenant attach' to attach it again");
   HELIUM_ASSIGN(const bool has_taken_over, attached ? clients::take_over_store(cluster) : Result<bool>(false));
   if (has_taken_over)
     print_line("this cluster directory took the object store over, and other copies no longer upload");

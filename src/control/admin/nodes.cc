@@ -1,4 +1,5 @@
-// Implements `helium node list`, `drain`, `undrain` and `remove`, `helium endpoint move` and `helium cluster finalize`.
+// Implements `helium node list`, `drain`, `undrain` and `remove`, `helium endpoint move`, and `helium cluster
+// placement` and `finalize`.
 
 #include <algorithm>
 #include <filesystem>
@@ -26,6 +27,9 @@
 #include "control/store/etcd/replica.h"
 #include "common/state/notice.h"
 #include "common/state/table.h"
+#include "common/base/quantity.h"
+#include "common/http/client.h"
+#include "control/controller/records.h"
 
 namespace helium::admin {
 namespace {
@@ -135,6 +139,13 @@ Status check_control_keeps_majority(const state::Cluster& cluster, const state::
               "Start the other control nodes, or remove those that are lost first.");
 }
 
+Status change_placement_time(const std::string& text, uint64_t& seconds) {
+  if (text.empty()) return {};
+  HELIUM_ASSIGN(seconds, parse_duration(text));
+  if (seconds > 365 * 86400) return fail(ErrorCode::kInvalid, fmt::format("'{}' is longer than a year", text));
+  return {};
+}
+
 }  // namespace
 
 Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name) {
@@ -154,8 +165,8 @@ void warn_of_outdated_nodes(state::Cluster& cluster) {
                    applied.error().message);
 }
 
-nlohmann::json nodes_as_json(const controller::NodeOverview& overview) {
-  nlohmann::json list = nlohmann::json::array();
+json nodes_as_json(const controller::NodeOverview& overview) {
+  json list = json::array();
   for (const controller::NodeSummary& each : overview.nodes) {
     list.push_back(each.config);
     list.back().update({{"health", each.health},
@@ -245,12 +256,6 @@ Status remove_node(state::Cluster& cluster, const std::string& name, bool is_for
   return {};
 }
 
-Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
-  if (!config.has_network()) return {};
-  return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
-              "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
-}
-
 Status finalize_upgrade(state::Cluster& cluster) {
   if (!cluster.config.has_network()) {
     print_line("This cluster runs on one machine, where an upgrade is final at once.");
@@ -274,6 +279,36 @@ Status finalize_upgrade(state::Cluster& cluster) {
   warn_of_outdated_nodes(cluster);
   print_line("The upgrade to Helium {} {} final. The cluster version is {}.", state::own_release().name,
              before == cluster.config.cluster_version ? "was already" : "is now", cluster.config.cluster_version);
+  return {};
+}
+
+Status configure_placement(state::Cluster& cluster, const PlacementOptions& options) {
+  HELIUM_TRY(check_has_network(cluster));
+  controller::Settings settings;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(settings, controller::load_settings(cluster));
+    const state::Document before = controller::settings_document(settings);
+    HELIUM_TRY(change_placement_time(options.replace_after, settings.replace_after_seconds));
+    HELIUM_TRY(change_placement_time(options.return_delay, settings.return_delay_seconds));
+    HELIUM_TRY(change_placement_time(options.failover_window, settings.failover_window_seconds));
+    if (options.pause || options.resume) settings.is_paused = options.pause;
+    if (state::Document after = controller::settings_document(settings); after != before)
+      cluster.stage(std::move(after));
+    return {};
+  }));
+  if (options.as_json) {
+    const HostPort control{cluster.config.host, cluster.config.control.listen.http_port};
+    const Result<std::string> status = http::expect_ok(http::request(control, "GET", "/v1/placement"));
+    if (!status)
+      return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + status.error().message,
+                  "Start it with 'helium start'.");
+    print_line("{}", *status);
+    return {};
+  }
+  print_line("automatic moves  {}", settings.is_paused ? "paused" : "on");
+  print_line("replace after    {}", format_duration(settings.replace_after_seconds));
+  print_line("return delay     {}", format_duration(settings.return_delay_seconds));
+  print_line("failover window  {}", format_duration(settings.failover_window_seconds));
   return {};
 }
 

@@ -10,8 +10,6 @@ namespace helium::admin {
 Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name);
 // Returns kInvalid with advice if the cluster runs on one machine.
 Status check_has_network(const state::Cluster& cluster);
-// Fails on several machines, where the control plane manages the storage daemons.
-Status check_manages_daemons_by_hand(const state::ClusterConfig& config);
 // Waits for some seconds until all nodes have applied a change of the keys. Prints a warning if some have not.
 void warn_of_outdated_nodes(state::Cluster& cluster);
 

@@ -49,7 +49,7 @@ Status print_console_link(state::Cluster& cluster, const PeopleOptions& options)
 Status list_users(state::Cluster& cluster, const PeopleOptions& options) {
   HELIUM_ASSIGN(const std::vector<people::User> users, people::list_users(cluster));
   HELIUM_ASSIGN(const std::vector<people::Organization> organizations, people::list_organizations(cluster));
-  nlohmann::json list = nlohmann::json::array();
+  json list = json::array();
   std::vector<std::vector<std::string>> rows;
   for (const people::User& user : users) {
     std::vector<std::string> labels(user.is_operator, "operator");
@@ -123,17 +123,14 @@ Status remove_user(state::Cluster& cluster, const PeopleOptions& options) {
 
 Status list_organizations(state::Cluster& cluster, const PeopleOptions& options) {
   HELIUM_ASSIGN(const std::vector<people::Organization> organizations, people::list_organizations(cluster));
-  nlohmann::json list = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows;
+  json list = json::array();
   for (const people::Organization& each : organizations) {
     const auto projects = std::ranges::count_if(cluster.config.tenants, [&](const state::TenantConfig& tenant) {
       return !tenant.project.deleted && people::organization_of(tenant.project) == each.id;
     });
-    rows.push_back({each.id, each.name, std::to_string(projects)});
     list.push_back({{"id", each.id}, {"name", each.name}, {"projects", projects}});
   }
-  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : state::format_table({"ID", "NAME", "PROJECTS"}, rows));
-  return {};
+  return state::print_list(list, options.as_json, {{"ID", "id"}, {"NAME", "name"}, {"PROJECTS", "projects"}});
 }
 
 Status create_organization(state::Cluster& cluster, const PeopleOptions& options) {
@@ -176,7 +173,7 @@ Status set_sso(state::Cluster& cluster, const PeopleOptions& options) {
   for (const std::string& text : options.mappings) {
     HELIUM_ASSIGN(settings.mappings.emplace_back(), parse_group_mapping(cluster, text));
   }
-  if (const Result<nlohmann::json> provider = people::discover_provider(settings.issuer); !provider)
+  if (const Result<json> provider = people::discover_provider(settings.issuer); !provider)
     return fail(ErrorCode::kInvalid, "could not use the identity provider: " + provider.error().detail,
                 "Check --issuer.");
   HELIUM_TRY(people::store_sso_settings(cluster, settings));

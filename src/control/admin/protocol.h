@@ -6,6 +6,8 @@
 
 namespace helium::admin {
 
+using nlohmann::json;
+
 // The Unix socket in the directory run. Requests carry no key, because only the owner of all keys can reach it.
 inline constexpr const char* kSocketName = "admin.sock";
 

@@ -1,4 +1,4 @@
-// Adds, removes and replaces the pageservers and safekeepers of one machine.
+// Adds, drains, removes and replaces pageservers and safekeepers, and does the work that follows their start.
 
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -7,6 +7,14 @@
 #include "control/core/safekeeper_change.h"
 #include "control/store/endpoint_records.h"
 #include "common/state/work_lock.h"
+#include <algorithm>
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/core/operations/migration.h"
+#include "common/state/notice.h"
+#include "control/clients/history_check.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/operations/command_operations.h"
 
 namespace helium::admin {
 namespace {
@@ -48,6 +56,24 @@ Status check_may_remove_pageserver(const state::ClusterConfig& config, uint64_t 
                 fmt::format("Run 'helium admin pageserver drain {}' to move its tenants.", id));
   }
   return {};
+}
+
+// Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
+// target if that pageserver responds.
+Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained,
+                              std::optional<uint64_t> to) {
+  const uint64_t pending_target = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
+  if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target))
+    to = pending_target;
+  HELIUM_ASSIGN(const uint64_t target, to ? *to : clients::choose_pageserver(cluster.config, drained));
+  return control::migrate_tenant(cluster, tenant.id, target);
+}
+
+// Fails on several machines, where the control plane manages the storage daemons.
+Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
+  if (!config.has_network()) return {};
+  return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
+              "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
 }
 
 }  // namespace
@@ -101,6 +127,72 @@ Status add_safekeeper(state::Cluster& cluster, std::optional<uint16_t> pg_port, 
 Status replace_safekeeper(state::Cluster& cluster, uint64_t old_id, uint64_t new_id, bool aborts) {
   HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   return control::replace_safekeeper(cluster, {old_id, new_id, aborts});
+}
+
+Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint64_t> to) {
+  HELIUM_TRY(cluster.config.find_pageserver(id));
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  if (to == id)
+    return fail(ErrorCode::kInvalid, fmt::format("cannot drain pageserver {} to itself", id),
+                "Pass another pageserver to --to.");
+  if (to)
+    HELIUM_TRY(clients::check_pageserver(cluster.config, *to));
+  else
+    HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
+  Status first_error;
+  for (const state::TenantConfig& tenant : state::SharedList(cluster.config.tenants)) {
+    HELIUM_TRY(state::check_not_interrupted());
+    if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
+  }
+  if (first_error)
+    print_line("pageserver {0} has no tenants. Run 'helium admin pageserver remove {0}' to remove it from the cluster.",
+               id);
+  return first_error;
+}
+
+Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
+  return control::migrate_tenant(cluster, tenant->id, to);
+}
+
+Status update_started_storage(state::Cluster& cluster, std::optional<uint64_t> safekeeper) {
+  if (safekeeper && !cluster.config.find_safekeeper(*safekeeper))
+    return fail(ErrorCode::kNotFound, "there is no such safekeeper");
+  return safekeeper ? clients::create_missed_timelines(cluster, *safekeeper) : control::clean_up_moved_tenants(cluster);
+}
+
+Status finish_start(state::Cluster& cluster, bool with_endpoints) {
+  Status first_error;
+  keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
+  const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
+  for (const state::SafekeeperConfig& safekeeper : safekeepers) {
+    if (safekeeper.role == state::SafekeeperRole::kRetired || safekeeper.node != cluster.config.own_node) continue;
+    keep_first_error(first_error, clients::create_missed_timelines(cluster, safekeeper.id));
+  }
+  keep_first_error(first_error, control::finish_migrations(cluster));
+  keep_first_error(first_error, control::finish_interrupted_commands(cluster));
+  for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
+    if (problem.state != "detached")
+      print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
+  }
+  for (const std::string& message : clients::find_unmatched_timelines(cluster.config))
+    print_progress("warning: {}", message);
+  if (!with_endpoints) return first_error;
+  std::vector<std::string> autostart_names;
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
+    if (!state::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
+    // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
+    // is not allowed to start, for example because it is disabled.
+    if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))
+      continue;
+    if (endpoint.autostart && !control::find_compute(cluster, endpoint)) autostart_names.push_back(endpoint.name);
+  }
+  keep_first_error(first_error, control::start_endpoints(cluster, autostart_names));
+  return first_error;
+}
+
+Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& names) {
+  return control::start_endpoints(cluster, names);
 }
 
 }  // namespace helium::admin

@@ -25,17 +25,12 @@
 namespace helium::admin {
 namespace {
 
-using nlohmann::json;
-
 // Returns the control.db entry for a timeline without an ancestor that is yet to be created in storage.
 state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string& branch_name,
                                         const state::InitdbOptions& requested) {
-  state::TimelineConfig timeline;
-  timeline.id = id;
+  state::TimelineConfig timeline{.id = id, .pg_version = requested.pg_version};
   timeline.branch_name = branch_name;
-  timeline.pg_version = requested.pg_version;
-  timeline.creation =
-      state::PendingCreation{.data_checksums = requested.data_checksums, .ancestor_lsn = Lsn(), .exact = false};
+  timeline.creation = state::PendingCreation{.data_checksums = requested.data_checksums, .exact = false};
   return timeline;
 }
 
@@ -55,12 +50,12 @@ Status check_storage(const state::ClusterConfig& config, uint64_t pageserver) {
   return clients::check_safekeeper_majority(config);
 }
 
-// Returns the options of a command, with the newest installed version if the user did not choose one.
-template <typename Options>
-Result<Options> with_default_version(const state::ClusterConfig& config, Options options) {
-  if (options.cluster.pg_version == 0) {
-    HELIUM_ASSIGN(options.cluster.pg_version, newest_pg_version(config.pg_distrib_dir));
+// Selects the build of PostgreSQL. The default is the newest installed version.
+Result<state::InitdbOptions> select_version(const state::Cluster& cluster, state::InitdbOptions options) {
+  if (options.pg_version == 0) {
+    HELIUM_ASSIGN(options.pg_version, newest_pg_version(cluster.config.pg_distrib_dir));
   }
+  HELIUM_TRY(state::select_postgres(cluster, options.pg_version));
   return options;
 }
 
@@ -74,7 +69,7 @@ Result<const state::TimelineConfig*> created_timeline(const state::Cluster& clus
 }
 
 Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const TenantCreateOptions& options) {
-  HELIUM_TRY(state::select_postgres(cluster, options.cluster.pg_version));
+  HELIUM_ASSIGN(const state::InitdbOptions initdb, select_version(cluster, options.cluster));
   TenantTimelineId id;
   HELIUM_ASSIGN(id.tenant, options.tenant_id.empty() ? random_id<TenantId>() : parse_tenant_id(options.tenant_id));
   HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
@@ -91,8 +86,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
     state::TenantConfig& tenant = cluster.config.tenants.emplace_back();
     tenant.id = id.tenant;
     tenant.pageserver = pageserver;
-    control::plan_creation(operation,
-                           tenant.timelines.emplace_back(new_root_timeline(id.timeline, "main", options.cluster)));
+    control::plan_creation(operation, tenant.timelines.emplace_back(new_root_timeline(id.timeline, "main", initdb)));
     if (options.set_default) default_before = std::exchange(cluster.config.default_tenant, id.tenant);
     audit_operation(cluster, tenant, operation);
     return {};
@@ -110,8 +104,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
 
 }  // namespace
 
-Status create_tenant(state::Cluster& cluster, const TenantCreateOptions& requested) {
-  HELIUM_ASSIGN(const TenantCreateOptions options, with_default_version(cluster.config, requested));
+Status create_tenant(state::Cluster& cluster, const TenantCreateOptions& options) {
   HELIUM_ASSIGN(const TenantTimelineId created, create_new_tenant(cluster, options));
   const auto [id, main] = created;
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, created));
@@ -144,13 +137,10 @@ Status list_tenants(state::Cluster& cluster, bool as_json) {
     if (const auto found = tenant_problems.find(tenant.id); found != tenant_problems.end())
       list.back()[found->second.state] = found->second.reason;
   }
-  if (as_json) {
-    print_line("{}", list.dump(2));
-  } else {
-    print_to(stdout, "{}", state::format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
-    for (const auto& [id, problem] : tenant_problems)
-      print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
-  }
+  if (as_json) return state::print_json(list);
+  print_to(stdout, "{}", state::format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
+  for (const auto& [id, problem] : tenant_problems)
+    print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   return {};
 }
 
@@ -163,20 +153,18 @@ Status set_default_tenant(state::Cluster& cluster, const std::string& tenant_id)
   });
 }
 
-Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& requested) {
-  HELIUM_ASSIGN(const TimelineCreateOptions options, with_default_version(cluster.config, requested));
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
-  TenantTimelineId id{tenant->id, TimelineId()};
-  HELIUM_TRY(prepare_tenant(cluster, to_string(id.tenant)));
+Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& options) {
+  TenantTimelineId id;
+  HELIUM_ASSIGN(id.tenant, prepare_tenant(cluster, options.tenant_id));
   HELIUM_TRY(clients::check_new_branch_name(*cluster.config.find_tenant(id.tenant), options.branch_name));
   HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
-  HELIUM_TRY(state::select_postgres(cluster, options.cluster.pg_version));
+  HELIUM_ASSIGN(const state::InitdbOptions initdb, select_version(cluster, options.cluster));
   HELIUM_TRY(check_storage(cluster.config, cluster.config.pageserver_of(id.tenant).id));
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
     HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
     HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
-    control::plan_creation(operation, current.timelines.emplace_back(
-                                          new_root_timeline(id.timeline, options.branch_name, options.cluster)));
+    control::plan_creation(operation,
+                           current.timelines.emplace_back(new_root_timeline(id.timeline, options.branch_name, initdb)));
     return {};
   };
   HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
@@ -186,9 +174,7 @@ Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& req
   return {};
 }
 
-namespace {
-
-Result<TimelineId> create_new_branch(state::Cluster& cluster, const BranchOptions& options) {
+Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
   const state::TenantConfig& tenant = *cluster.config.find_tenant(tenant_id);
   HELIUM_TRY(clients::check_new_branch_name(tenant, options.branch_name));
@@ -203,18 +189,9 @@ Result<TimelineId> create_new_branch(state::Cluster& cluster, const BranchOption
     return control::inherit_catalog(cluster, current, current.timelines.back(), origin.catalog, std::nullopt);
   };
   HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
-  return id;
-}
-
-}  // namespace
-
-Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
-  TenantTimelineId id{tenant->id, TimelineId()};
-  HELIUM_ASSIGN(id.timeline, create_new_branch(cluster, options));
-  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
-  print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id.timeline),
-             to_string(timeline->start_lsn), to_string(id.tenant), options.ancestor_branch_name);
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, {tenant_id, id}));
+  print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id),
+             to_string(timeline->start_lsn), to_string(tenant_id), options.ancestor_branch_name);
   return {};
 }
 
@@ -247,12 +224,9 @@ Status list_timelines(state::Cluster& cluster, const std::string& tenant_id, boo
     if (const auto found = broken.find(to_string(timeline.id)); found != broken.end()) item["broken"] = found->second;
     list.push_back(std::move(item));
   }
-  if (as_json) {
-    print_line("{}", list.dump(2));
-  } else {
-    print_to(stdout, "{}", format_timeline_tree(entries));
-    for (const auto& [id, reason] : broken) print_line("timeline {} is broken: {}", id, reason);
-  }
+  if (as_json) return state::print_json(list);
+  print_to(stdout, "{}", format_timeline_tree(entries));
+  for (const auto& [id, reason] : broken) print_line("timeline {} is broken: {}", id, reason);
   return {};
 }
 

@@ -25,7 +25,6 @@
 namespace helium::admin {
 namespace {
 
-using nlohmann::json;
 using Rows = std::vector<std::vector<std::string>>;
 
 constexpr auto kPoll = std::chrono::milliseconds(100);
@@ -43,37 +42,26 @@ struct Target {
 };
 
 Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options) {
-  Target target;
-  std::optional<state::Endpoint> endpoint;
-  const Result<state::TenantConfig*> selected = clients::find_tenant(cluster.config, options.tenant_id);
-  for (const state::Endpoint& each : control::load_endpoints(cluster))
-    if (each.name == options.name && (options.tenant_id.empty() || (selected && each.tenant == (*selected)->id)))
-      endpoint = each;
-  const state::TenantConfig* tenant = nullptr;
-  const state::TimelineConfig* timeline = nullptr;
-  if (endpoint) {
-    tenant = cluster.config.find_tenant(endpoint->tenant);
-    timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint->timeline);
+  const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, options.tenant_id);
+  for (const state::Endpoint& each : control::load_endpoints(cluster)) {
+    if (each.name != options.name || !(options.tenant_id.empty() || (tenant && each.tenant == (*tenant)->id))) continue;
+    const state::TimelineConfig* timeline = cluster.config.find_timeline({each.tenant, each.timeline});
     if (timeline == nullptr)
       return fail(ErrorCode::kNotFound,
-                  fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this "
-                              "cluster",
-                              endpoint->name, to_string(endpoint->timeline)));
-    if (!endpoint->is_primary())
-      print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
-                     "not its cache",
-                     endpoint->name);
-    else if (control::compute_state(cluster, *endpoint) == state::ComputeState::kRunning)
-      target.running = endpoint;
-  } else {
-    HELIUM_ASSIGN(tenant, clients::find_tenant(cluster.config, options.tenant_id));
-    auto branch = clients::find_branch(*tenant, options.name);
-    if (!branch) return fail(std::move(branch).error().context("there is no endpoint or branch of that name"));
-    timeline = *branch;
+                  fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster", each.name,
+                              to_string(each.timeline)));
+    Target target{{each.tenant, each.timeline}, *timeline};
+    if (!each.is_primary())
+      print_progress("endpoint '{}' is read-only, so only the storage of its branch is verified, and not its cache",
+                     each.name);
+    else if (control::compute_state(cluster, each) == state::ComputeState::kRunning)
+      target.running = each;
+    return target;
   }
-  target.id = {tenant->id, timeline->id};
-  target.branch = *timeline;
-  return target;
+  HELIUM_TRY(tenant);
+  auto branch = clients::find_branch(**tenant, options.name);
+  if (!branch) return fail(std::move(branch).error().context("there is no endpoint or branch of that name"));
+  return Target{{(*tenant)->id, (*branch)->id}, **branch};
 }
 
 // Waits until the pageserver has ingested all acknowledged WAL in the requested range, because it verifies only what it
@@ -184,8 +172,7 @@ void print_pages(const json& state) {
   for (const auto& [dir, count] : pages["slru"].items()) rows.push_back({dir, count.dump()});
   print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(),
              count_text(pages, "differences"));
-  print_to(stdout, "{}", state::format_table({"FORK", "PAGES"}, rows));
-  print_line("");
+  print_line("{}", state::format_table({"FORK", "PAGES"}, rows));
 }
 
 void print_compute(const json& report, const std::string& name) {
@@ -195,8 +182,7 @@ void print_compute(const json& report, const std::string& name) {
   print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name,
              report["lsn"].get<std::string>(), count_text(report, "differences"),
              count_text(report, "fork_sizes_compared"));
-  print_to(stdout, "{}", state::format_table({"FORK", "PAGES"}, rows));
-  print_line("");
+  print_line("{}", state::format_table({"FORK", "PAGES"}, rows));
 }
 
 std::string describe_difference(const json& difference) {
@@ -217,13 +203,12 @@ Status verify_branch(state::Cluster& cluster, const VerifyOptions& options) {
   HELIUM_ASSIGN(const json storage, verify_storage(cluster.config, target, options));
   const bool failed = storage.value("state", "") == "failed";
   const bool with_compute = target.running && options.pages && !failed;
-  json compute;
+  json compute = json::object();
   if (with_compute) {
     HELIUM_ASSIGN(compute, verify_compute(cluster, *target.running));
     compute["by_fork"] = compute.value("blocks_by_fork", json::object());
   }
-  const uint64_t differences =
-      storage.value("differences", uint64_t{0}) + (with_compute ? compute.value("differences", uint64_t{0}) : 0);
+  const uint64_t differences = storage.value("differences", uint64_t{0}) + compute.value("differences", uint64_t{0});
   if (options.as_json) {
     json report{{"branch", target.branch.branch_name}, {"differences", differences}, {"storage", storage}};
     if (with_compute) report["compute"] = compute;
@@ -233,9 +218,8 @@ Status verify_branch(state::Cluster& cluster, const VerifyOptions& options) {
     if (options.pages && !failed) print_pages(storage);
     if (with_compute) print_compute(compute, target.running->name);
     size_t shown = 0;
-    for (const json* part : {&storage, static_cast<const json*>(with_compute ? &compute : nullptr)}) {
-      if (part == nullptr) continue;
-      for (const json& difference : part->value("first_differences", json::array()))
+    for (const json& part : {storage, compute}) {
+      for (const json& difference : part.value("first_differences", json::array()))
         if (shown++ < kDifferencesShown) print_line("DIFFERS {}", describe_difference(difference));
     }
     if (!failed && differences == 0) print_line("{}: no differences", options.name);
