@@ -2,7 +2,6 @@
 
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <iostream>
 
 #include "common/base/output.h"
@@ -25,10 +24,6 @@ bool is_interactive() { return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FI
 bool confirm(const std::string& question) {
   const std::string typed = read_input_line(question + " [y/N]").value_or("");
   return typed == "y" || typed == "Y" || typed == "yes";
-}
-
-void add_deletion_flag(CLI::App* command) {
-  command->add_flag("-y,--yes", confirmation().of_anything, "Do not ask before a permanent deletion.");
 }
 
 Status confirm_permanent_deletion(const std::string& object, const std::string& effects) {

@@ -7,10 +7,6 @@
 #include "common/base/result.h"
 #include "control/admin/protocol.h"
 
-namespace CLI {
-class App;
-}
-
 namespace helium::cli {
 
 // Returns whether stdin and stderr are terminals.
@@ -20,8 +16,6 @@ std::optional<std::string> read_input_line(const std::string& prompt);
 // Returns true only if the user answers yes.
 bool confirm(const std::string& question);
 
-// Adds --yes to a command that calls confirm_permanent_deletion().
-void add_deletion_flag(CLI::App* command);
 // Asks unless --yes was given. `object` is a text such as "branch 'dev' of project 'shop'".
 // Errors: kCanceled if the user declines, and kInvalid if there is no terminal.
 Status confirm_permanent_deletion(const std::string& object, const std::string& effects = "");

@@ -1,12 +1,9 @@
 #include "cli/offline/command_line.h"
 
-#include "cli/arguments.h"
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
 #include "cli/offline/commands/backup.h"
-#include "cli/offline/nodes/local_node.h"
-#include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/offline/settings/config_commands.h"
 #include "common/base/output.h"
@@ -16,6 +13,7 @@
 #include "common/state/suggest.h"
 #include "cli/offline/local_server.h"
 #include "cli/offline/commands/commands.h"
+#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {
@@ -45,12 +43,6 @@ Storage:     admin, verify, tenant, timeline
 
 std::string error_prefix() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
 
-// Returns the full path of the deepest command on the command line, for hints like "helium endpoint create --help".
-std::string command_path(const CLI::App& app) {
-  for (const CLI::App* command : app.get_subcommands()) return app.get_name() + " " + command_path(*command);
-  return app.get_name();
-}
-
 void collect_paths(const CLI::App& app, const std::string& prefix, std::vector<std::string>& paths) {
   for (const CLI::App* command : app.get_subcommands([](const CLI::App*) { return true; })) {
     const std::string path = prefix.empty() ? command->get_name() : prefix + " " + command->get_name();
@@ -70,7 +62,7 @@ void expand_admin_shortcut(CommandLine& line, std::vector<std::string>& argument
   const size_t at = arguments.empty() || !arguments[0].starts_with("--context") ? 0
                     : arguments[0].contains('=')                                ? 1
                                                                                 : 2;
-  if (at < arguments.size() && find_command(admin_group(line), arguments[at]) != nullptr)
+  if (at < arguments.size() && find_command(*line["admin"].get(), arguments[at]) != nullptr)
     arguments.insert(arguments.begin() + at, "admin");
 }
 
@@ -112,13 +104,11 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
 
 // Suggests similar options for a misspelled one, such as --safekeeper-port for `helium init --safekeper-port`.
 std::string describe_unknown_option(const CLI::App& app, const std::string& what) {
-  const CLI::App* command = &app;
-  while (!command->get_subcommands().empty()) command = command->get_subcommands().front();
   const size_t at = what.find("--");
   if (at == std::string::npos) return "";
   const std::string option = what.substr(at, what.find_first_of(" =", at) - at);
   std::vector<std::string> names;
-  for (const CLI::Option* each : command->get_options()) {
+  for (const CLI::Option* each : parsed_command(app).get_options()) {
     for (const std::string& name : each->get_lnames()) names.push_back("--" + name);
   }
   const std::vector<std::string> suggestions = state::similar_words(option, names);
@@ -135,19 +125,18 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
   if (error.get_exit_code() == 0) return app.exit(error);
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
     print_to(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
-             command_path(app));
+             command_path(parsed_command(app)));
     return 2;
   }
   std::string what = error.what();
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr) what += describe_unknown_option(app, what);
   what = what.substr(0, what.find('\n'));
-  print_to(stderr, "{} {}; see '{} --help'\n", error_prefix(), what, command_path(app));
+  print_to(stderr, "{} {}; see '{} --help'\n", error_prefix(), what, command_path(parsed_command(app)));
   return 2;
 }
 
 void add_admin_group(CommandLine& line) {
-  add_group(line.app, "admin",
-            "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
+  line.group("admin", "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
 }
 
 struct Declaration {
@@ -157,13 +146,14 @@ struct Declaration {
   bool names(std::string_view word) const { return fmt::format(" {} ", commands).contains(fmt::format(" {} ", word)); }
 };
 
-// The declarations of these commands add to each other's groups.
-constexpr std::string_view kStorageCommands = "tenant timeline cluster node admin safekeeper pageserver storage_broker";
+constexpr std::string_view kStorageCommands = "admin safekeeper pageserver storage_broker";
 
 constexpr Declaration kDeclarations[] = {
     {add_cluster_commands, "init start stop"},
     {add_config_commands, "config restart"},
-    {add_front_commands, "status api-key ca control proxy"},
+    {add_status_command, "status"},
+    {add_key_commands, "api-key"},
+    {add_front_commands, "ca control proxy"},
     {add_postgres_commands, "postgres"},
     {add_branch_commands, "branch"},
     {add_project_commands, "project"},
@@ -175,20 +165,15 @@ constexpr Declaration kDeclarations[] = {
     {add_merge_commands, "merge merge-request merge-rule undo"},
     {add_webhook_commands, "webhook"},
     {add_context_commands, ""},
-    {add_tenant_commands, kStorageCommands},
-    {add_timeline_commands, kStorageCommands},
-    {add_transfer_commands, kStorageCommands},
-    {add_history_commands, kStorageCommands},
-    {add_lifecycle_commands, kStorageCommands},
-    {add_backup_commands, kStorageCommands},
-    {add_node_commands, kStorageCommands},
-    {add_placement_command, kStorageCommands},
-    {add_isolate_command, kStorageCommands},
+    {add_tenant_commands, "tenant"},
+    {add_timeline_commands, "timeline"},
+    {add_transfer_commands, "timeline"},
+    {add_backup_commands, "cluster node"},
+    {add_node_commands, "cluster node"},
     {add_endpoint_commands, "endpoint"},
     {add_admin_group, ""},
     {add_safekeeper_commands, kStorageCommands},
-    {add_pageserver_commands, kStorageCommands},
-    {add_broker_commands, kStorageCommands},
+    {add_storage_commands, kStorageCommands},
     {add_connect_commands, "psql connection-string"},
     {add_logs_command, "logs"},
     {add_doctor_command, "doctor"},
@@ -197,7 +182,6 @@ constexpr Declaration kDeclarations[] = {
     {add_auth_commands, "auth"},
     {add_people_commands, "console user org sso"},
     {add_verify_command, "verify"},
-    {add_layer_commands, kStorageCommands},
 };
 
 // Declares only what a known command needs, because all declarations take half of a short command's time. Returns the
@@ -242,7 +226,7 @@ int run(int argc, char** argv) {
   const Status status = admin::catch_command_errors([&]() -> Status {
     HELIUM_TRY(check_command_supports_context(line.app));
     HELIUM_TRY(check_command_runs_here(line.app));
-    return line.action();
+    return selected_action();
   });
   // A command that has failed may have changed the state too. Its own error is the one to report.
   const Status uploaded = upload_state_without_daemon();

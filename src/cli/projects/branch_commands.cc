@@ -1,5 +1,4 @@
 // Implements the subcommands of `helium branch` that manage branches.
-#include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/changes/diff_text.h"
 #include "cli/relative_time.h"
@@ -19,17 +18,17 @@ struct BranchArguments {
 };
 
 // The work of a command on the branch that its first argument names.
-using BranchAction = Status (*)(const ProjectClient&, const nlohmann::json& branch, const BranchArguments&);
+using BranchAction = Status (*)(const ProjectClient&, const json& branch, const BranchArguments&);
 
 // Sets PREFIX_lsn or PREFIX_timestamp in a request.
-Status add_moment(nlohmann::json& request, const std::string& prefix, const clients::PointInTime& moment) {
+Status add_moment(json& request, const std::string& prefix, const clients::PointInTime& moment) {
   if (!moment.lsn.empty()) request[prefix + "_lsn"] = moment.lsn;
   if (moment.time.empty()) return {};
   HELIUM_ASSIGN(request[prefix + "_timestamp"], api_time(moment.time));
   return {};
 }
 
-std::string branch_flags(const nlohmann::json& branch) {
+std::string branch_flags(const json& branch) {
   std::string text = field_text(branch, "current_state");
   for (const char* flag : {"default", "protected"}) {
     if (branch.at(flag) == true) text += fmt::format(", {}", flag);
@@ -37,24 +36,24 @@ std::string branch_flags(const nlohmann::json& branch) {
   return text;
 }
 
-Status print_branch_change(const nlohmann::json& response, const std::string& what_happened) {
-  const nlohmann::json& branch = response.at("branch");
+Status print_branch_change(const json& response, const std::string& what_happened) {
+  const json& branch = response.at("branch");
   return print_result(branch, fmt::format("Branch '{}' {}.", field_text(branch, "name"), what_happened));
 }
 
-Status patch_branch(const ProjectClient& project, const nlohmann::json& branch, const char* field,
-                    const nlohmann::json& value, const std::string& what_happened) {
-  HELIUM_ASSIGN(const nlohmann::json response,
+Status patch_branch(const ProjectClient& project, const json& branch, const char* field, const json& value,
+                    const std::string& what_happened) {
+  HELIUM_ASSIGN(const json response,
                 project.api.change("PATCH", project.path_of(branch), {{"branch", {{field, value}}}}));
   return print_branch_change(response, what_happened);
 }
 
 Status list_branches(const ProjectClient& project, bool is_deleted) {
-  HELIUM_ASSIGN(const nlohmann::json branches, project.branches(is_deleted ? Listing::kDeleted : Listing::kExisting));
+  HELIUM_ASSIGN(const json branches, project.branches(is_deleted ? Listing::kDeleted : Listing::kExisting));
   std::map<std::string, std::string> names;
-  for (const nlohmann::json& each : branches) names[field_text(each, "id")] = field_text(each, "name");
+  for (const json& each : branches) names[field_text(each, "id")] = field_text(each, "name");
   std::vector<std::vector<std::string>> rows;
-  for (const nlohmann::json& each : branches) {
+  for (const json& each : branches) {
     std::vector<std::string>& row = rows.emplace_back();
     row = {field_text(each, "name"), field_text(each, "id")};
     if (is_deleted) {
@@ -68,36 +67,35 @@ Status list_branches(const ProjectClient& project, bool is_deleted) {
   return print_rows(branches, {"NAME", "ID", "PARENT", "STATE", "CREATED", "EXPIRES"}, rows);
 }
 
-void print_reserved_ids(const nlohmann::json& outcome) {
-  const auto name_of = [](const nlohmann::json& each) {
+void print_reserved_ids(const json& outcome) {
+  const auto name_of = [](const json& each) {
     return terminal_text(field_text(each, "schema") + "." + field_text(each, "name"));
   };
-  for (const nlohmann::json& each : outcome.at("reserved"))
+  for (const json& each : outcome.at("reserved"))
     print_progress("Reserved {} to {} of {}.", field_text(each, "first"), field_text(each, "last"), name_of(each));
-  for (const nlohmann::json& each : outcome.at("skipped"))
+  for (const json& each : outcome.at("skipped"))
     print_progress("warning: reserved no ids of {}: {}", name_of(each), terminal_text(field_text(each, "reason")));
 }
 
 Status create_branch(const ProjectClient& project, const BranchArguments& arguments) {
-  HELIUM_ASSIGN(const nlohmann::json parent, project.find_branch(arguments.source));
-  nlohmann::json branch{
-      {"name", arguments.name}, {"parent_id", parent.at("id")}, {"protected", arguments.is_protected}};
+  HELIUM_ASSIGN(const json parent, project.find_branch(arguments.source));
+  json branch{{"name", arguments.name}, {"parent_id", parent.at("id")}, {"protected", arguments.is_protected}};
   HELIUM_TRY(add_moment(branch, "parent", arguments.moment));
   if (!arguments.expiry.empty()) {
     HELIUM_ASSIGN(branch["expires_at"], api_time(arguments.expiry));
   }
   if (arguments.reserved_ids != 0) branch["reserve_ids"] = arguments.reserved_ids;
-  nlohmann::json request{{"branch", branch}};
+  json request{{"branch", branch}};
   if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
   if (arguments.copy.is_set()) return create_branch_copy(project, request, arguments.copy);
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path + "/branches", request));
+  HELIUM_ASSIGN(const json response, project.api.change("POST", project.path + "/branches", request));
   if (response.contains("reserved_ids")) print_reserved_ids(response["reserved_ids"]);
   return print_creation(response, "branch");
 }
 
-Status show_branch(const ProjectClient& project, const nlohmann::json& listed, const BranchArguments&) {
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path_of(listed)));
-  nlohmann::json branch = response.at("branch");
+Status show_branch(const ProjectClient& project, const json& listed, const BranchArguments&) {
+  HELIUM_ASSIGN(const json response, project.api.get(project.path_of(listed)));
+  json branch = response.at("branch");
   HELIUM_ASSIGN(branch["endpoints"], project.list_in(listed, "endpoints"));
   const std::string parent_id = field_text(branch, "parent_id");
   std::vector<std::pair<std::string, std::string>> fields{
@@ -111,7 +109,7 @@ Status show_branch(const ProjectClient& project, const nlohmann::json& listed, c
       {"Created", field_time(branch, "created_at")},
       {"Last restored", field_time(branch, "last_reset_at")},
       {"Expires", field_time(branch, "expires_at")}};
-  for (const nlohmann::json& each : branch["endpoints"]) {
+  for (const json& each : branch["endpoints"]) {
     fields.emplace_back("Endpoint", fmt::format("{} ({}, {})", field_text(each, "id"), field_text(each, "type"),
                                                 field_text(each, "current_state")));
   }
@@ -119,9 +117,9 @@ Status show_branch(const ProjectClient& project, const nlohmann::json& listed, c
 }
 
 Status delete_branch(const ProjectClient& project, const BranchArguments& arguments) {
-  Result<nlohmann::json> branch = project.find_branch(arguments.name);
+  Result<json> branch = project.find_branch(arguments.name);
   if (!branch && branch.error().code == ErrorCode::kNotFound && arguments.is_permanent) {
-    HELIUM_ASSIGN(const nlohmann::json deleted, project.branches(Listing::kDeleted));
+    HELIUM_ASSIGN(const json deleted, project.branches(Listing::kDeleted));
     if (auto found = pick_by_name(deleted, "branch", arguments.name);
         found || found.error().code != ErrorCode::kNotFound)
       branch = std::move(found);
@@ -129,9 +127,9 @@ Status delete_branch(const ProjectClient& project, const BranchArguments& argume
   HELIUM_TRY(branch);
   if (arguments.is_permanent) HELIUM_TRY(confirm_permanent_deletion(project.describe("branch", *branch)));
   HELIUM_ASSIGN(
-      const nlohmann::json response,
+      const json response,
       project.api.change("DELETE", fmt::format("{}?hard_delete={}", project.path_of(*branch), arguments.is_permanent)));
-  const nlohmann::json deleted = response.is_null() ? *branch : response.at("branch");
+  const json deleted = response.is_null() ? *branch : response.at("branch");
   std::string text = fmt::format("Deleted branch '{}'.", field_text(*branch, "name"));
   if (!arguments.is_permanent && deleted.contains("recovery"))
     text += fmt::format(" 'helium branch recover' can undo that until {}.",
@@ -140,16 +138,16 @@ Status delete_branch(const ProjectClient& project, const BranchArguments& argume
 }
 
 Status recover_branch(const ProjectClient& project, const std::string& name) {
-  HELIUM_ASSIGN(const nlohmann::json deleted, project.branches(Listing::kDeleted));
-  HELIUM_ASSIGN(const nlohmann::json branch, pick_by_name(deleted, "deleted branch", name));
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path_of(branch) + "/recover"));
+  HELIUM_ASSIGN(const json deleted, project.branches(Listing::kDeleted));
+  HELIUM_ASSIGN(const json branch, pick_by_name(deleted, "deleted branch", name));
+  HELIUM_ASSIGN(const json response, project.api.change("POST", project.path_of(branch) + "/recover"));
   return print_branch_change(response, "was recovered");
 }
 
-Status restore_branch_from(const ProjectClient& project, const nlohmann::json& branch, const std::string& source_name,
+Status restore_branch_from(const ProjectClient& project, const json& branch, const std::string& source_name,
                            const BranchArguments& arguments) {
-  HELIUM_ASSIGN(const nlohmann::json source, project.find_branch(source_name));
-  nlohmann::json request{{"source_branch_id", source.at("id")}};
+  HELIUM_ASSIGN(const json source, project.find_branch(source_name));
+  json request{{"source_branch_id", source.at("id")}};
   HELIUM_TRY(add_moment(request, "source", arguments.moment));
   std::string backup = arguments.backup_name;
   if (source.at("id") == branch.at("id")) {
@@ -163,7 +161,7 @@ Status restore_branch_from(const ProjectClient& project, const nlohmann::json& b
   }
   if (!backup.empty()) request["preserve_under_name"] = backup;
   HELIUM_TRY(project.api.change("POST", project.path_of(branch) + "/restore", request));
-  HELIUM_ASSIGN(const nlohmann::json restored, project.api.get(project.path_of(branch)));
+  HELIUM_ASSIGN(const json restored, project.api.get(project.path_of(branch)));
   const std::string previous_state = backup.empty()
                                          ? fmt::format("the deleted branch '{}_old'", field_text(branch, "name"))
                                          : fmt::format("branch '{}'", backup);
@@ -171,128 +169,117 @@ Status restore_branch_from(const ProjectClient& project, const nlohmann::json& b
                                                    field_text(source, "name"), previous_state));
 }
 
-Status restore_named_branch(const ProjectClient& project, const nlohmann::json& branch,
-                            const BranchArguments& arguments) {
+Status restore_named_branch(const ProjectClient& project, const json& branch, const BranchArguments& arguments) {
   return restore_branch_from(project, branch, arguments.source.empty() ? field_text(branch, "id") : arguments.source,
                              arguments);
 }
 
-Status reset_to_parent(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments& arguments) {
+Status reset_to_parent(const ProjectClient& project, const json& branch, const BranchArguments& arguments) {
   if (branch.contains("parent_id"))
     return restore_branch_from(project, branch, field_text(branch, "parent_id"), arguments);
   return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has no parent", field_text(branch, "name")),
               "To return it to an earlier time, use 'helium branch restore'.");
 }
 
-Status rename_named_branch(const ProjectClient& project, const nlohmann::json& branch,
-                           const BranchArguments& arguments) {
+Status rename_named_branch(const ProjectClient& project, const json& branch, const BranchArguments& arguments) {
   return patch_branch(project, branch, "name", arguments.new_name,
                       fmt::format("is the new name of '{}'", field_text(branch, "name")));
 }
 
-Status make_default_branch(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments&) {
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path_of(branch) + "/set_as_default"));
+Status make_default_branch(const ProjectClient& project, const json& branch, const BranchArguments&) {
+  HELIUM_ASSIGN(const json response, project.api.change("POST", project.path_of(branch) + "/set_as_default"));
   return print_branch_change(response, "is now the default branch");
 }
 
 template <bool kIsProtected>
-Status set_branch_protection(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments&) {
+Status set_branch_protection(const ProjectClient& project, const json& branch, const BranchArguments&) {
   return patch_branch(project, branch, "protected", kIsProtected, kIsProtected ? "is protected" : "is not protected");
 }
 
-Status set_branch_expiry(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments& arguments) {
+Status set_branch_expiry(const ProjectClient& project, const json& branch, const BranchArguments& arguments) {
   if (arguments.expiry == "never") return patch_branch(project, branch, "expires_at", nullptr, "does not expire");
-  HELIUM_ASSIGN(const nlohmann::json time, api_time(arguments.expiry));
+  HELIUM_ASSIGN(const json time, api_time(arguments.expiry));
   return patch_branch(project, branch, "expires_at", time, "expires at " + field_time({{"time", time}}, "time"));
 }
 
-Status add_branch_endpoint(const ProjectClient& project, const nlohmann::json& branch,
-                           const BranchArguments& arguments) {
-  const nlohmann::json endpoint{{"branch_id", branch.at("id")},
-                                {"type", arguments.is_read_only ? "read_only" : "read_write"}};
-  HELIUM_ASSIGN(const nlohmann::json response,
-                project.api.change("POST", project.path + "/endpoints", {{"endpoint", endpoint}}));
+Status add_branch_endpoint(const ProjectClient& project, const json& branch, const BranchArguments& arguments) {
+  const json endpoint{{"branch_id", branch.at("id")}, {"type", arguments.is_read_only ? "read_only" : "read_write"}};
+  HELIUM_ASSIGN(const json response, project.api.change("POST", project.path + "/endpoints", {{"endpoint", endpoint}}));
   return print_result(response.at("endpoint"),
                       fmt::format("Created endpoint {} on branch '{}'.", field_text(response.at("endpoint"), "id"),
                                   field_text(branch, "name")));
-}
-
-void add_branch_creation(CommandLine& line, CLI::App& group, BranchArguments& arguments) {
-  CLI::App* command =
-      add_project_command(line, group, "create", "Create a branch with an endpoint, and print its connection string.",
-                          [&arguments](const ProjectClient& project) { return create_branch(project, arguments); });
-  not_empty(command->add_option("name", arguments.name, "Name of the new branch."))->required();
-  not_empty(
-      command->add_option("--from", arguments.source, "Name or ID of the parent branch. Default: the default branch."));
-  add_point_in_time_options(command, "--lsn", arguments.moment);
-  not_empty(command->add_option("--expires", arguments.expiry,
-                                "Time at which the branch is deleted, for example 'in 2 days'."));
-  command->add_flag("--protected", arguments.is_protected, "Protect the branch from being deleted, reset or restored.");
-  command->add_flag("--no-endpoint", arguments.has_no_endpoint, "Do not create an endpoint.");
-  command
-      ->add_option("--reserve-ids", arguments.reserved_ids,
-                   "Give the branch this many values of each sequence, which the parent skips. Serial keys then do not "
-                   "collide in a merge.")
-      ->check(CLI::PositiveNumber)
-      ->excludes("--no-endpoint");
-  add_copy_options(*command, arguments.copy);
 }
 
 }  // namespace
 
 void add_branch_commands(CommandLine& line) {
   static BranchArguments arguments;
-  CLI::App& group = *add_group(line.app, "branch", "Manage the branches of a project.");
-  const auto with_name = [](CLI::App* command) {
-    not_empty(command->add_option("branch", arguments.name, "Name or ID of the branch."))->required();
-    return command;
+  const Command group = line.group("branch", "Manage the branches of a project.");
+  const auto add_named = [&](const char* name, const char* description, const auto& action) {
+    return add_command(group, name, description, action)
+        .nonempty("branch", arguments.name, "Name or ID of the branch.", kRequired);
   };
   const auto add = [&](const char* name, const char* description, BranchAction action) {
-    return with_name(
-        add_project_command(line, group, name, description, [action](const ProjectClient& project) -> Status {
-          HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(arguments.name));
-          return action(project, branch, arguments);
-        }));
+    return add_named(name, description, [action](const ProjectClient& project) -> Status {
+      HELIUM_ASSIGN(const json branch, project.find_branch(arguments.name));
+      return action(project, branch, arguments);
+    });
   };
-  const auto add_backup_option = [](CLI::App* command) {
-    not_empty(command->add_option("--preserve-under-name", arguments.backup_name,
-                                  "Keep the current state as a branch of this name. It is required if the branch has "
-                                  "children and gets the data of another branch."));
-  };
-  add_project_command(line, group, "list", "List the branches of a project.", [](const ProjectClient& project) {
+  const char* const backup_help =
+      "Keep the current state as a branch of this name. It is required if the branch has children and gets "
+      "the data of another branch.";
+
+  add_command(group, "list", "List the branches of a project.", [](const ProjectClient& project) {
     return list_branches(project, arguments.is_deleted);
-  })->add_flag("--deleted", arguments.is_deleted, "List the deleted branches that you can still recover.");
-  add_branch_creation(line, group, arguments);
+  }).flag("--deleted", arguments.is_deleted, "List the deleted branches that you can still recover.");
+  add_command(group, "create", "Create a branch with an endpoint, and print its connection string.",
+              [](const ProjectClient& project) { return create_branch(project, arguments); })
+      .nonempty("name", arguments.name, "Name of the new branch.", kRequired)
+      .nonempty("--from", arguments.source, "Name or ID of the parent branch. Default: the default branch.")
+      .point_in_time(arguments.moment)
+      .nonempty("--expires", arguments.expiry, "Time at which the branch is deleted, for example 'in 2 days'.")
+      .flag("--protected", arguments.is_protected, "Protect the branch from being deleted, reset or restored.")
+      .flag("--no-endpoint", arguments.has_no_endpoint, "Do not create an endpoint.")
+      .option("--reserve-ids", arguments.reserved_ids,
+              "Give the branch this many values of each sequence, which the parent skips. Serial keys then do not "
+              "collide in a merge.")
+      .check(CLI::PositiveNumber)
+      .excludes("--no-endpoint")
+      .flag("--schema-only", arguments.copy.is_schema_only, "Copy only the schema, into a branch without a parent.")
+      .flag("--anonymized", arguments.copy.is_anonymized,
+            "Copy the data with its masking rules, into a branch without a parent.")
+      .excludes("--schema-only")
+      .nonempty("--rules", arguments.copy.rules_file,
+                "File with the masking rules. Default: the rules of the source branch.")
+      .needs("--anonymized")
+      .nonempty("--to-project", arguments.copy.to_project,
+                "Create the schema-only or anonymized branch in this project.");
   add("get", "Show a branch with its size and endpoints.", show_branch);
-  add_branch_connect_commands(line, group);
-  not_empty(add("rename", "Rename a branch.", rename_named_branch)
-                ->add_option("new_name", arguments.new_name, "New name of the branch."))
-      ->required();
-
-  CLI::App* command = add("restore",
-                          "Return a branch to an earlier time, or give it the data of another branch. Its connection "
-                          "strings stay valid, and its sessions end.",
-                          restore_named_branch);
-  not_empty(
-      command->add_option("--from", arguments.source, "Branch to take the data from. Default: the branch itself."));
-  add_point_in_time_options(command, "--lsn", arguments.moment);
-  add_backup_option(command);
-  add_backup_option(add("reset", "Give a branch the current data of its parent.", reset_to_parent));
-
-  with_name(add_project_command(line, group, "delete", "Delete a branch. By default, you can recover it for 7 days.",
-                                [](const ProjectClient& project) { return delete_branch(project, arguments); }))
-      ->add_flag("--permanent", arguments.is_permanent, "Delete the data now, so that it cannot be recovered.");
-  add_deletion_flag(group.get_subcommand("delete"));
-  with_name(add_project_command(line, group, "recover", "Recover a deleted branch.",
-                                [](const ProjectClient& project) { return recover_branch(project, arguments.name); }));
+  add_branch_connect_commands(group);
+  add("rename", "Rename a branch.", rename_named_branch)
+      .nonempty("new_name", arguments.new_name, "New name of the branch.", kRequired);
+  add("restore",
+      "Return a branch to an earlier time, or give it the data of another branch. Its connection strings "
+      "stay valid, and its sessions end.",
+      restore_named_branch)
+      .nonempty("--from", arguments.source, "Branch to take the data from. Default: the branch itself.")
+      .point_in_time(arguments.moment)
+      .nonempty("--preserve-under-name", arguments.backup_name, backup_help);
+  add("reset", "Give a branch the current data of its parent.", reset_to_parent)
+      .nonempty("--preserve-under-name", arguments.backup_name, backup_help);
+  add_named("delete", "Delete a branch. By default, you can recover it for 7 days.",
+            [](const ProjectClient& project) { return delete_branch(project, arguments); })
+      .flag("--permanent", arguments.is_permanent, "Delete the data now, so that it cannot be recovered.")
+      .deletion_flag();
+  add_named("recover", "Recover a deleted branch.",
+            [](const ProjectClient& project) { return recover_branch(project, arguments.name); });
   add("set-default", "Make a branch the project's default branch.", make_default_branch);
   add("protect", "Protect a branch from being deleted, reset or restored.", set_branch_protection<true>);
   add("unprotect", "Remove the protection of a branch.", set_branch_protection<false>);
   add("expire", "Set the time at which a branch is deleted.", set_branch_expiry)
-      ->add_option("time", arguments.expiry, "A time such as 'in 2 days', or 'never'.")
-      ->required();
+      .option("time", arguments.expiry, "A time such as 'in 2 days', or 'never'.", kRequired);
   add("add-endpoint", "Add an endpoint to a branch.", add_branch_endpoint)
-      ->add_flag("--read-only", arguments.is_read_only, "Add a read replica instead of a read-write endpoint.");
+      .flag("--read-only", arguments.is_read_only, "Add a read replica instead of a read-write endpoint.");
 }
 
 }  // namespace helium::cli

@@ -17,9 +17,9 @@ struct ConnectionArguments {
 std::vector<std::string> psql_arguments;  // Set by split_off_psql_arguments().
 
 // Returns the entry with this name. For an empty name it returns the only entry.
-Result<nlohmann::json> choose_catalog_entry(const ProjectClient& project, const nlohmann::json& branch,
-                                            const std::string& kind, const std::string& name) {
-  HELIUM_ASSIGN(const nlohmann::json entries, project.list_in(branch, kind + "s"));
+Result<json> choose_catalog_entry(const ProjectClient& project, const json& branch, const std::string& kind,
+                                  const std::string& name) {
+  HELIUM_ASSIGN(const json entries, project.list_in(branch, kind + "s"));
   if (!name.empty()) return pick_by_name(entries, kind, name);
   if (entries.size() == 1) return entries[0];
   const std::string branch_name = field_text(branch, "name");
@@ -31,9 +31,9 @@ Result<nlohmann::json> choose_catalog_entry(const ProjectClient& project, const 
               fmt::format("Choose one with --{}. {}", kind, pick_by_name(entries, kind, "").error().hint));
 }
 
-Result<nlohmann::json> choose_endpoint(const ProjectClient& project, const nlohmann::json& branch, bool is_read_only) {
-  HELIUM_ASSIGN(const nlohmann::json endpoints, project.list_in(branch, "endpoints"));
-  for (const nlohmann::json& each : endpoints) {
+Result<json> choose_endpoint(const ProjectClient& project, const json& branch, bool is_read_only) {
+  HELIUM_ASSIGN(const json endpoints, project.list_in(branch, "endpoints"));
+  for (const json& each : endpoints) {
     if ((each.at("type") == "read_only") == is_read_only) return each;
   }
   const std::string name = field_text(branch, "name");
@@ -43,20 +43,20 @@ Result<nlohmann::json> choose_endpoint(const ProjectClient& project, const nlohm
 }
 
 Result<std::string> fetch_connection_uri(const ProjectClient& project, ConnectionArguments arguments) {
-  HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(arguments.branch));
-  HELIUM_ASSIGN(const nlohmann::json endpoint, choose_endpoint(project, branch, arguments.is_read_only));
+  HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
+  HELIUM_ASSIGN(const json endpoint, choose_endpoint(project, branch, arguments.is_read_only));
   if (arguments.database != "postgres") {  // The API does not list this database.
-    HELIUM_ASSIGN(const nlohmann::json database, choose_catalog_entry(project, branch, "database", arguments.database));
+    HELIUM_ASSIGN(const json database, choose_catalog_entry(project, branch, "database", arguments.database));
     arguments.database = field_text(database, "name");
     if (arguments.role.empty()) arguments.role = field_text(database, "owner_name");
   }
-  HELIUM_ASSIGN(const nlohmann::json role, choose_catalog_entry(project, branch, "role", arguments.role));
+  HELIUM_ASSIGN(const json role, choose_catalog_entry(project, branch, "role", arguments.role));
   std::string query =
       fmt::format("branch_id={}&database_name={}&role_name={}&pooled={}", field_text(branch, "id"),
                   percent_encode(arguments.database), percent_encode(field_text(role, "name")), arguments.is_pooled);
   // Without an id, the server chooses the active one among several read-write endpoints.
   if (arguments.is_read_only) query += "&endpoint_id=" + field_text(endpoint, "id");
-  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path + "/connection_uri?" + query));
+  HELIUM_ASSIGN(const json response, project.api.get(project.path + "/connection_uri?" + query));
   return response.at(arguments.is_jdbc ? "jdbc_url" : "uri").get<std::string>();
 }
 
@@ -99,30 +99,27 @@ void split_off_psql_arguments(const CLI::App& app, std::vector<std::string>& arg
   arguments.erase(word, arguments.end());
 }
 
-void add_branch_connect_commands(CommandLine& line, CLI::App& group) {
+void add_branch_connect_commands(const Command& group) {
   static ConnectionArguments arguments;
-  const auto add_options = [](CLI::App* command) {
-    not_empty(
-        command->add_option("branch", arguments.branch, "Name or ID of the branch. Default: the default branch."));
-    not_empty(command->add_option("-d,--database", arguments.database, "Name of the database. Default: the only one."));
-    not_empty(command->add_option("--role", arguments.role, "Role to log in as. Default: the owner of the database."));
-    command->add_flag("--pooled", arguments.is_pooled, "Connect through the endpoint's connection pool.");
-    command->add_flag("--read-only", arguments.is_read_only, "Connect to a read replica.");
-    return command;
+  const auto add = [&](const char* name, const char* description, Status (*use)(const std::string& uri)) {
+    const auto action = [use](const ProjectClient& project) -> Status {
+      HELIUM_ASSIGN(const std::string uri, fetch_connection_uri(project, arguments));
+      return use(uri);
+    };
+    return add_command(group, name, description, action)
+        .nonempty("branch", arguments.branch, "Name or ID of the branch. Default: the default branch.")
+        .nonempty("-d,--database", arguments.database, "Name of the database. Default: the only one.")
+        .nonempty("--role", arguments.role, "Role to log in as. Default: the owner of the database.")
+        .flag("--pooled", arguments.is_pooled, "Connect through the endpoint's connection pool.")
+        .flag("--read-only", arguments.is_read_only, "Connect to a read replica.");
   };
-  add_options(add_project_command(line, group, "connection-string", "Print the connection string for an application.",
-                                  [](const ProjectClient& project) -> Status {
-                                    HELIUM_ASSIGN(const std::string uri, fetch_connection_uri(project, arguments));
-                                    return print_result({{"uri", uri}}, uri);
-                                  }))
-      ->add_flag("--jdbc", arguments.is_jdbc, "Print a URL for Java's JDBC driver.");
-  CLI::App* command = add_project_command(
-      line, group, "psql", "Run psql on a branch, through the proxy.", [](const ProjectClient& project) -> Status {
-        HELIUM_ASSIGN(const std::string uri, fetch_connection_uri(project, arguments));
-        return exec_psql_with_uri(uri, psql_arguments);
-      });
-  command->remove_option(command->get_option("--json"));
-  add_options(command)->footer("Full syntax: helium branch psql [OPTIONS] [BRANCH] [psql options]");
+  add("connection-string", "Print the connection string for an application.", [](const std::string& uri) {
+    return print_result({{"uri", uri}}, uri);
+  }).flag("--jdbc", arguments.is_jdbc, "Print a URL for Java's JDBC driver.");
+  const Command psql = add("psql", "Run psql on a branch, through the proxy.",
+                           [](const std::string& uri) { return exec_psql_with_uri(uri, psql_arguments); });
+  psql.get()->remove_option(psql.get()->get_option("--json"));
+  psql.get()->footer("Full syntax: helium branch psql [OPTIONS] [BRANCH] [psql options]");
 }
 
 }  // namespace helium::cli

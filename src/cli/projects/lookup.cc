@@ -10,13 +10,13 @@
 namespace helium::cli {
 namespace {
 
-std::vector<std::string> names_in(const nlohmann::json& objects) {
+std::vector<std::string> names_in(const json& objects) {
   std::vector<std::string> names;
-  for (const nlohmann::json& each : objects) names.push_back(field_text(each, "name"));
+  for (const json& each : objects) names.push_back(field_text(each, "name"));
   return names;
 }
 
-std::string known_names_hint(const nlohmann::json& objects) {
+std::string known_names_hint(const json& objects) {
   constexpr size_t kNamesShown = 20;
   const std::vector<std::string> names = names_in(objects);
   if (names.empty()) return "There are none.";
@@ -27,9 +27,9 @@ std::string known_names_hint(const nlohmann::json& objects) {
 
 }  // namespace
 
-Result<nlohmann::json> pick_by_name(const nlohmann::json& objects, const std::string& kind, const std::string& name) {
-  std::vector<nlohmann::json> named;
-  for (const nlohmann::json& each : objects) {
+Result<json> pick_by_name(const json& objects, const std::string& kind, const std::string& name) {
+  std::vector<json> named;
+  for (const json& each : objects) {
     // The id of a database is a number that the API's paths do not use, so it does not count.
     if (each.contains("id") && each["id"] == name) return each;
     if (field_text(each, "name") == name) named.push_back(each);
@@ -41,33 +41,32 @@ Result<nlohmann::json> pick_by_name(const nlohmann::json& objects, const std::st
     return fail(ErrorCode::kNotFound, fmt::format("{} '{}' not found{}", kind, name, guess), known_names_hint(objects));
   }
   std::vector<std::string> ids;
-  for (const nlohmann::json& each : named) ids.push_back(field_text(each, "id"));
+  for (const json& each : named) ids.push_back(field_text(each, "id"));
   return fail(ErrorCode::kInvalid, fmt::format("more than one {} has the name '{}'", kind, name),
               fmt::format("Use the id instead: {}.", state::join_alternatives(ids)));
 }
 
-Result<nlohmann::json> fetch_projects(const ApiClient& api, Listing listing) {
+Result<json> fetch_projects(const ApiClient& api, Listing listing) {
   constexpr size_t kPageSize = 400;
-  nlohmann::json projects = nlohmann::json::array();
+  json projects = json::array();
   for (std::string cursor;;) {
-    HELIUM_ASSIGN(const nlohmann::json page,
-                  api.get(fmt::format("/projects?limit={}&recoverable={}&cursor={}", kPageSize,
-                                      listing == Listing::kDeleted, percent_encode(cursor))));
-    for (const nlohmann::json& each : page.at("projects")) projects.push_back(each);
+    HELIUM_ASSIGN(const json page, api.get(fmt::format("/projects?limit={}&recoverable={}&cursor={}", kPageSize,
+                                                       listing == Listing::kDeleted, percent_encode(cursor))));
+    for (const json& each : page.at("projects")) projects.push_back(each);
     if (page.at("projects").size() < kPageSize) return projects;
     cursor = field_text(page.at("pagination"), "cursor");
   }
 }
 
-Result<nlohmann::json> find_project(const ApiClient& api, std::string name) {
+Result<json> find_project(const ApiClient& api, std::string name) {
   if (const char* variable = std::getenv("HELIUM_PROJECT"); name.empty() && variable != nullptr) name = variable;
-  HELIUM_ASSIGN(const nlohmann::json projects, fetch_projects(api));
+  HELIUM_ASSIGN(const json projects, fetch_projects(api));
   if (!name.empty()) return pick_by_name(projects, "project", name);
   if (projects.empty())
     return fail(ErrorCode::kNotFound, "there is no project", "Create one with 'helium project create NAME'.");
   // If the default project was deleted, this fails. Falling back to another one could change the wrong project.
   if (const std::string chosen = api.default_project(); !chosen.empty()) {
-    Result<nlohmann::json> project = pick_by_name(projects, "the default project", chosen);
+    Result<json> project = pick_by_name(projects, "the default project", chosen);
     if (!project) project.error().hint = "Choose another with --project. " + project.error().hint;
     return project;
   }
@@ -77,41 +76,40 @@ Result<nlohmann::json> find_project(const ApiClient& api, std::string name) {
 }
 
 Result<ProjectClient> open_project(const ApiClient& api, const std::string& name) {
-  HELIUM_ASSIGN(const nlohmann::json project, find_project(api, name));
+  HELIUM_ASSIGN(const json project, find_project(api, name));
   return ProjectClient{api, "/projects/" + field_text(project, "id"), field_text(project, "name")};
 }
 
-std::string ProjectClient::describe(const std::string& kind, const nlohmann::json& object) const {
+std::string ProjectClient::describe(const std::string& kind, const json& object) const {
   return fmt::format("{} '{}' of project '{}'", kind, field_text(object, "name"), project_name);
 }
 
-Result<nlohmann::json> ProjectClient::branches(Listing listing) const {
+Result<json> ProjectClient::branches(Listing listing) const {
   const bool is_deleted = listing == Listing::kDeleted;
-  HELIUM_ASSIGN(
-      const nlohmann::json page,
-      api.get(fmt::format("{}/branches?sort_by=created_at&sort_order=asc&include_deleted={}", path, is_deleted)));
-  nlohmann::json found = nlohmann::json::array();
-  for (const nlohmann::json& each : page.at("branches")) {
+  HELIUM_ASSIGN(const json page, api.get(fmt::format("{}/branches?sort_by=created_at&sort_order=asc&include_deleted={}",
+                                                     path, is_deleted)));
+  json found = json::array();
+  for (const json& each : page.at("branches")) {
     if (each.contains("recovery") == is_deleted) found.push_back(each);
   }
   return found;
 }
 
-Result<nlohmann::json> ProjectClient::snapshots() const {
-  HELIUM_ASSIGN(const nlohmann::json response, api.get(path + "/snapshots"));
+Result<json> ProjectClient::snapshots() const {
+  HELIUM_ASSIGN(const json response, api.get(path + "/snapshots"));
   return response.at("snapshots");
 }
 
-Result<nlohmann::json> ProjectClient::find_branch(const std::string& name) const {
-  HELIUM_ASSIGN(const nlohmann::json all, branches());
-  for (const nlohmann::json& each : all) {
+Result<json> ProjectClient::find_branch(const std::string& name) const {
+  HELIUM_ASSIGN(const json all, branches());
+  for (const json& each : all) {
     if (name.empty() && each.at("default") == true) return each;
   }
   return pick_by_name(all, "branch", name);
 }
 
-Result<nlohmann::json> ProjectClient::list_in(const nlohmann::json& branch, const std::string& collection) const {
-  HELIUM_ASSIGN(const nlohmann::json response, api.get(path_of(branch) + "/" + collection));
+Result<json> ProjectClient::list_in(const json& branch, const std::string& collection) const {
+  HELIUM_ASSIGN(const json response, api.get(path_of(branch) + "/" + collection));
   return response.at(collection);
 }
 

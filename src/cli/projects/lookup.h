@@ -9,11 +9,11 @@ namespace helium::cli {
 enum class Listing { kExisting, kDeleted };  // kDeleted selects the objects that can still be recovered.
 
 // Returns the object whose id or name is `name`. `kind` is a word for messages, such as "branch". Does no I/O.
-Result<nlohmann::json> pick_by_name(const nlohmann::json& objects, const std::string& kind, const std::string& name);
+Result<json> pick_by_name(const json& objects, const std::string& kind, const std::string& name);
 
-Result<nlohmann::json> fetch_projects(const ApiClient& api, Listing listing = Listing::kExisting);
+Result<json> fetch_projects(const ApiClient& api, Listing listing = Listing::kExisting);
 // An empty `name` selects $HELIUM_PROJECT, or else ApiClient::default_project(), or else the only project.
-Result<nlohmann::json> find_project(const ApiClient& api, std::string name);
+Result<json> find_project(const ApiClient& api, std::string name);
 
 // A project, with the client that reaches it. The client must outlive it.
 struct ProjectClient {
@@ -21,15 +21,15 @@ struct ProjectClient {
   std::string path;  // "/projects/ID"
   std::string project_name;
 
-  Result<nlohmann::json> branches(Listing listing = Listing::kExisting) const;
-  Result<nlohmann::json> snapshots() const;
+  Result<json> branches(Listing listing = Listing::kExisting) const;
+  Result<json> snapshots() const;
   // An empty `name` selects the default branch.
-  Result<nlohmann::json> find_branch(const std::string& name) const;
-  std::string path_of(const nlohmann::json& branch) const { return path + "/branches/" + field_text(branch, "id"); }
+  Result<json> find_branch(const std::string& name) const;
+  std::string path_of(const json& branch) const { return path + "/branches/" + field_text(branch, "id"); }
   // Returns a text such as "branch 'dev' of project 'shop'".
-  std::string describe(const std::string& kind, const nlohmann::json& object) const;
+  std::string describe(const std::string& kind, const json& object) const;
   // Returns the "roles", "databases" or "endpoints" of a branch.
-  Result<nlohmann::json> list_in(const nlohmann::json& branch, const std::string& collection) const;
+  Result<json> list_in(const json& branch, const std::string& collection) const;
 };
 Result<ProjectClient> open_project(const ApiClient& api, const std::string& name);
 

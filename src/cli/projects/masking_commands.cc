@@ -1,15 +1,14 @@
-#include "cli/projects/masking_commands.h"
+// Implements `helium masking`, and creates schema-only and anonymized branches.
 
 #include <iostream>
 
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/base/text/json.h"
+#include "cli/projects/project_commands.h"
 
 namespace helium::cli {
 namespace {
-
-using nlohmann::json;
 
 struct MaskingArguments {
   std::string branch, column, kind, file, join_group;
@@ -219,19 +218,6 @@ Status cancel_branch_copy(const ProjectClient& project, const std::string& name)
 
 }  // namespace
 
-void add_copy_options(CLI::App& command, CopyOptions& options) {
-  CLI::Option* schema_only = command.add_flag("--schema-only", options.is_schema_only,
-                                              "Copy only the schema, into a branch without a parent.");
-  CLI::Option* anonymized = command.add_flag("--anonymized", options.is_anonymized,
-                                             "Copy the data with its masking rules, into a branch without a parent.");
-  anonymized->excludes(schema_only);
-  not_empty(command.add_option("--rules", options.rules_file,
-                               "File with the masking rules. Default: the rules of the source branch."))
-      ->needs(anonymized);
-  not_empty(command.add_option("--to-project", options.to_project,
-                               "Create the schema-only or anonymized branch in this project."));
-}
-
 Status create_branch_copy(const ProjectClient& project, const json& request, const CopyOptions& options) {
   if (!options.is_schema_only && !options.is_anonymized)
     return fail(ErrorCode::kInvalid, "--to-project needs --schema-only or --anonymized");
@@ -265,47 +251,38 @@ Status create_branch_copy(const ProjectClient& project, const json& request, con
 
 void add_masking_commands(CommandLine& line) {
   static MaskingArguments arguments;
-  CLI::App& group = *line.app.add_subcommand("masking", "Manage the rules with which anonymized branches are masked.");
-  group.require_subcommand(1);
+  const Command group = line.group("masking", "Manage the rules with which anonymized branches are masked.");
   const auto add = [&](const char* name, const char* description,
                        Status (*action)(const BranchRules&, const MaskingArguments&)) {
-    CLI::App* command =
-        add_project_command(line, group, name, description, [action](const ProjectClient& project) -> Status {
-          HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
-          return action({project, project.path_of(branch)}, arguments);
-        });
-    not_empty(
-        command->add_option("--branch", arguments.branch, "Branch that has the rules. Default: the default branch."));
-    return command;
+    const Command command = add_command(group, name, description, [action](const ProjectClient& project) -> Status {
+      HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
+      return action({project, project.path_of(branch)}, arguments);
+    });
+    return command.nonempty("--branch", arguments.branch, "Branch that has the rules. Default: the default branch.");
   };
-  const auto with_column = [](CLI::App* command) {
-    not_empty(command->add_option("column", arguments.column,
-                                  "Column, as [[DATABASE.]SCHEMA.]TABLE.COLUMN. TABLE.* is a whole table."))
-        ->required();
-    return command;
-  };
+  const char* const column_help = "Column, as [[DATABASE.]SCHEMA.]TABLE.COLUMN. TABLE.* is a whole table.";
+
   add("columns", "List the columns of all databases with their masking rules.", show_masking_columns)
-      ->add_flag("--missing", arguments.only_missing, "List only the columns that need a rule.");
-  CLI::App* set = with_column(add("set", "Set the masking rule of a column or a table.", set_masking_rule));
-  set->add_option("kind", arguments.kind,
-                  "keep, null, constant, expression, email, name, number or uuid. For a table, keep or empty.")
-      ->required();
-  set->add_option_function<std::string>(
+      .flag("--missing", arguments.only_missing, "List only the columns that need a rule.");
+  const Command set = add("set", "Set the masking rule of a column or a table.", set_masking_rule);
+  set.nonempty("column", arguments.column, column_help, kRequired)
+      .option("kind", arguments.kind,
+              "keep, null, constant, expression, email, name, number or uuid. For a table, keep or empty.", kRequired)
+      .nonempty("--join-group", arguments.join_group,
+                "Name of a group of columns that must join although no foreign key connects them.");
+  set.get()->add_option_function<std::string>(
       "value", [](const std::string& value) { arguments.value = value; }, "The constant, or the SQL expression.");
-  not_empty(set->add_option("--join-group", arguments.join_group,
-                            "Name of a group of columns that must join although no foreign key connects them."));
-  with_column(add("unset", "Remove the masking rule of a column or a table.", unset_masking_rule));
+  add("unset", "Remove the masking rule of a column or a table.", unset_masking_rule)
+      .nonempty("column", arguments.column, column_help, kRequired);
   add("keep-remaining", "Give the rule 'keep' to each column that needs a rule.", keep_remaining_columns);
   add("export", "Print the masking rules as JSON.", export_masking_rules);
-  not_empty(add("import", "Replace the masking rules with those of a file.", import_masking_rules)
-                ->add_option("file", arguments.file, "File from 'helium masking export', or - for standard input."))
-      ->required();
-  const auto add_for_copy = [&](const char* name, const char* description,
-                                Status (*action)(const ProjectClient&, const std::string&)) {
-    not_empty(add_project_command(line, group, name, description,
-                                  [action](const ProjectClient& project) { return action(project, arguments.branch); })
-                  ->add_option("branch", arguments.branch, "Name or ID of the schema-only or anonymized branch."))
-        ->required();
+  add("import", "Replace the masking rules with those of a file.", import_masking_rules)
+      .nonempty("file", arguments.file, "File from 'helium masking export', or - for standard input.", kRequired);
+
+  const auto add_for_copy = [&](const char* name, const char* description, auto action) {
+    add_command(group, name, description, [action](const ProjectClient& project) {
+      return action(project, arguments.branch);
+    }).nonempty("branch", arguments.branch, "Name or ID of the schema-only or anonymized branch.", kRequired);
   };
   add_for_copy("status", "Show the progress or the report of a schema-only or anonymized branch.", show_copy);
   add_for_copy("cancel", "Stop the creation of a schema-only or anonymized branch.", cancel_branch_copy);

@@ -26,8 +26,7 @@ std::string expected_name_kind(const CLI::App& command, const std::vector<std::s
   return positionals.empty() ? "" : positionals.front()->get_name(true);
 }
 
-Result<nlohmann::json> fetch_named_objects(const std::string& kind, const std::vector<std::string>& words,
-                                           Listing listing) {
+Result<json> fetch_named_objects(const std::string& kind, const std::vector<std::string>& words, Listing listing) {
   HELIUM_ASSIGN(const std::string context, selected_context(typed_value(words, "--context")));
   HELIUM_ASSIGN(const ApiClient api, ApiClient::for_context(context));
   api.if_stopped = IfStopped::kFail;
@@ -35,7 +34,7 @@ Result<nlohmann::json> fetch_named_objects(const std::string& kind, const std::v
   HELIUM_ASSIGN(const ProjectClient project, open_project(api, typed_value(words, "--project")));
   if (kind == "snapshot") return project.snapshots();
   if (kind == "branch") return project.branches(listing);
-  HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(typed_value(words, "--branch")));
+  HELIUM_ASSIGN(const json branch, project.find_branch(typed_value(words, "--branch")));
   return project.list_in(branch, kind + "s");
 }
 
@@ -53,8 +52,8 @@ bool complete_api_names(const CLI::App& command, const std::vector<std::string>&
     const bool is_deleted = command.get_name() == "recover" && kind == command.get_parent()->get_name();
     try {
       const auto objects = fetch_named_objects(kind, words, is_deleted ? Listing::kDeleted : Listing::kExisting);
-      for (const nlohmann::json& each : objects.value_or(nullptr)) print_line("{}", field_text(each, "name"));
-    } catch (const nlohmann::json::exception&) {
+      for (const json& each : objects.value_or(nullptr)) print_line("{}", field_text(each, "name"));
+    } catch (const json::exception&) {
       return true;
     }
   } else {

@@ -22,11 +22,11 @@ struct ProjectOptions {
 };
 
 // Returns the API's `project` object with the settings that the user has given.
-Result<nlohmann::json> project_settings(const ProjectOptions& options) {
-  nlohmann::json project = nlohmann::json::object();
+Result<json> project_settings(const ProjectOptions& options) {
+  json project = json::object();
   const auto add = [&](const char* pointer, const std::optional<std::string>& text, auto parse) -> Status {
     if (!text) return {};
-    HELIUM_ASSIGN(project[nlohmann::json::json_pointer(pointer)], parse(*text));
+    HELIUM_ASSIGN(project[json::json_pointer(pointer)], parse(*text));
     return {};
   };
   HELIUM_TRY(add("/history_retention_seconds", options.retention, parse_duration));
@@ -34,7 +34,7 @@ Result<nlohmann::json> project_settings(const ProjectOptions& options) {
   HELIUM_TRY(add("/settings/quota/compute_time_seconds", options.compute_time, parse_duration));
   HELIUM_TRY(add("/settings/quota/logical_size_bytes", options.branch_size, parse_size));
   if (options.allowed_ips) {
-    nlohmann::json& ips = project["settings"]["allowed_ips"]["ips"] = nlohmann::json::array();
+    json& ips = project["settings"]["allowed_ips"]["ips"] = json::array();
     std::istringstream list(*options.allowed_ips == "all" ? "" : *options.allowed_ips);
     for (std::string each; std::getline(list >> std::ws, each, ',');) ips.push_back(each);
   }
@@ -52,53 +52,45 @@ Result<nlohmann::json> project_settings(const ProjectOptions& options) {
   return project;
 }
 
-void add_project_settings(CLI::App* command, ProjectOptions& options) {
-  command->add_option("--history-retention", options.retention,
-                      "How far back branches can be restored, for example 7d.");
-  not_empty(command->add_option("--allowed-ips", options.allowed_ips,
-                                "Addresses and networks that may connect, separated by commas, or 'all'."));
-  command->add_option("--active-time-quota", options.active_time,
-                      "Monthly running time of all endpoints together, for example 100h. 0 means no limit.");
-  command->add_option("--compute-time-quota", options.compute_time,
-                      "Monthly running time multiplied by the compute size, for example 100h. 0 means no limit.");
-  command->add_option("--branch-size-quota", options.branch_size,
-                      "Maximum size of each branch, for example 10GB. 0 means no limit.");
-  command
-      ->add_option("-c", options.pg_settings,
-                   "A PostgreSQL setting for all endpoints of the project, from their next start. May be repeated.")
-      ->type_name("NAME=VALUE")
-      ->allow_extra_args(false);
-  command->add_flag("--enable-logical-replication", options.enables_logical_replication,
-                    "Set wal_level to logical, and let the owner replicate. Restarts the running endpoints, and cannot "
-                    "be undone.");
-  CLI::Option* superuser = command->add_flag_callback(
-      "--superuser", [&options] { options.superuser = true; },
-      "Make the project's owner a superuser, who can run programs on the server. Without sandboxes, "
-      "that reaches all projects. Restarts the "
-      "running endpoints.");
-  command
-      ->add_flag_callback(
-          "--no-superuser", [&options] { options.superuser = false; },
-          "Make the project's owner an ordinary role. Restarts the running endpoints.")
-      ->excludes(superuser);
-  command->add_option(
-      "--egress", options.egress,
-      "Where the project's sandboxes may connect to: 'none', 'public', or a list such as '10.1.0.0/16,10.0.0.7:5432'. "
-      "Restarts the running endpoints.");
+Command with_project_settings(const Command& command, ProjectOptions& options) {
+  return command
+      .option("--history-retention", options.retention, "How far back branches can be restored, for example 7d.")
+      .nonempty("--allowed-ips", options.allowed_ips,
+                "Addresses and networks that may connect, separated by commas, or 'all'.")
+      .option("--active-time-quota", options.active_time,
+              "Monthly running time of all endpoints together, for example 100h. 0 means no limit.")
+      .option("--compute-time-quota", options.compute_time,
+              "Monthly running time multiplied by the compute size, for example 100h. 0 means no limit.")
+      .option("--branch-size-quota", options.branch_size,
+              "Maximum size of each branch, for example 10GB. 0 means no limit.")
+      .option("-c", options.pg_settings,
+              "A PostgreSQL setting for all endpoints of the project, from their next start. May be repeated.",
+              kRepeated)
+      .value_name("NAME=VALUE")
+      .flag("--enable-logical-replication", options.enables_logical_replication,
+            "Set wal_level to logical, and let the owner replicate. Restarts the running endpoints, and cannot "
+            "be undone.")
+      .flag_pair("superuser", options.superuser,
+                 "Make the project's owner a superuser, who can run programs on the server. Without sandboxes, that "
+                 "reaches all projects. Restarts the running endpoints.",
+                 "Make the project's owner an ordinary role. Restarts the running endpoints.")
+      .option("--egress", options.egress,
+              "Where the project's sandboxes may connect to: 'none', 'public', or a list such as "
+              "'10.1.0.0/16,10.0.0.7:5432'. Restarts the running endpoints.");
 }
 
 // The API allows projects with the same name, but the commands could then not address them by it.
 Status check_project_name_unused(const ApiClient& api, const std::string& name) {
-  HELIUM_ASSIGN(const nlohmann::json projects, fetch_projects(api));
-  if (std::ranges::none_of(projects, [&](const nlohmann::json& each) { return each.at("name") == name; })) return {};
+  HELIUM_ASSIGN(const json projects, fetch_projects(api));
+  if (std::ranges::none_of(projects, [&](const json& each) { return each.at("name") == name; })) return {};
   return fail(ErrorCode::kExists, fmt::format("project '{}' already exists", name), "Choose another name.");
 }
 
-Status list_projects(const ApiClient& api, bool is_deleted) {
-  HELIUM_ASSIGN(const nlohmann::json projects,
-                fetch_projects(api, is_deleted ? Listing::kDeleted : Listing::kExisting));
+Status list_projects(const ApiClient& api, const ProjectOptions& options) {
+  const bool is_deleted = options.is_deleted;
+  HELIUM_ASSIGN(const json projects, fetch_projects(api, is_deleted ? Listing::kDeleted : Listing::kExisting));
   std::vector<std::vector<std::string>> rows;
-  for (const nlohmann::json& each : projects) {
+  for (const json& each : projects) {
     rows.push_back({field_text(each, "name"), field_text(each, "id"), field_text(each, "pg_version"),
                     field_time(each, is_deleted ? "recoverable_until" : "created_at")});
   }
@@ -106,22 +98,22 @@ Status list_projects(const ApiClient& api, bool is_deleted) {
 }
 
 Status create_project(const ApiClient& api, const ProjectOptions& options) {
-  HELIUM_ASSIGN(nlohmann::json project, project_settings(options));
+  HELIUM_ASSIGN(json project, project_settings(options));
   HELIUM_TRY(check_project_name_unused(api, options.name));
   project["name"] = options.name;
   if (options.pg_version) project["pg_version"] = *options.pg_version;
   options.locale.fill(project);
   if (!options.database.empty()) project["branch"]["database_name"] = options.database;
   if (!options.role.empty()) project["branch"]["role_name"] = options.role;
-  HELIUM_ASSIGN(const nlohmann::json response, api.change("POST", "/projects", {{"project", project}}));
+  HELIUM_ASSIGN(const json response, api.change("POST", "/projects", {{"project", project}}));
   return print_creation(response, "project");
 }
 
-Status show_project(const ApiClient& api, const std::string& name) {
-  using Pointer = nlohmann::json::json_pointer;
-  HELIUM_ASSIGN(const ProjectClient client, open_project(api, name));
-  HELIUM_ASSIGN(const nlohmann::json response, api.get(client.path));
-  const nlohmann::json& project = response.at("project");
+Status show_project(const ApiClient& api, const ProjectOptions& options) {
+  using Pointer = json::json_pointer;
+  HELIUM_ASSIGN(const ProjectClient client, open_project(api, options.name));
+  HELIUM_ASSIGN(const json response, api.get(client.path));
+  const json& project = response.at("project");
   const auto quota = [&](const std::string& field, auto format) {
     const uint64_t limit = project.value(Pointer("/settings/quota/" + field), uint64_t{0});
     return limit == 0 ? "" : format(limit);
@@ -153,54 +145,80 @@ Status show_project(const ApiClient& api, const std::string& name) {
 }
 
 Status update_project(const ApiClient& api, const ProjectOptions& options) {
-  HELIUM_ASSIGN(nlohmann::json change, project_settings(options));
+  HELIUM_ASSIGN(json change, project_settings(options));
   HELIUM_ASSIGN(const ProjectClient client, open_project(api, options.name));
   if (!options.new_name.empty()) {
     HELIUM_TRY(check_project_name_unused(api, options.new_name));
     change["name"] = options.new_name;
   }
   if (change.empty()) return fail(ErrorCode::kInvalid, "no setting was given", "See 'helium project set --help'.");
-  HELIUM_ASSIGN(const nlohmann::json response, api.change("PATCH", client.path, {{"project", change}}));
-  const nlohmann::json& project = response.at("project");
+  HELIUM_ASSIGN(const json response, api.change("PATCH", client.path, {{"project", change}}));
+  const json& project = response.at("project");
   const bool has_pg_settings = !options.pg_settings.empty() || !options.removed_pg_settings.empty();
   return print_result(project,
                       fmt::format("Changed project '{}'.{}", field_text(project, "name"),
                                   has_pg_settings ? " The settings apply to each endpoint from its next start." : ""));
 }
 
-Status delete_project(const ApiClient& api, const std::string& name) {
-  HELIUM_ASSIGN(const ProjectClient client, open_project(api, name));
-  HELIUM_ASSIGN(const nlohmann::json response, api.change("DELETE", client.path));
-  const nlohmann::json& project = response.at("project");
+Status delete_project(const ApiClient& api, const ProjectOptions& options) {
+  HELIUM_ASSIGN(const ProjectClient client, open_project(api, options.name));
+  HELIUM_ASSIGN(const json response, api.change("DELETE", client.path));
+  const json& project = response.at("project");
   return print_result(project, fmt::format("Deleted project '{}'. 'helium project recover' can undo that until {}.",
                                            field_text(project, "name"), field_time(project, "recoverable_until")));
 }
 
-Status recover_project(const ApiClient& api, const std::string& name) {
-  HELIUM_ASSIGN(const nlohmann::json deleted, fetch_projects(api, Listing::kDeleted));
-  HELIUM_ASSIGN(const nlohmann::json project, pick_by_name(deleted, "deleted project", name));
-  HELIUM_ASSIGN(const nlohmann::json response,
-                api.change("POST", "/projects/" + field_text(project, "id") + "/recover"));
+Status recover_project(const ApiClient& api, const ProjectOptions& options) {
+  HELIUM_ASSIGN(const json deleted, fetch_projects(api, Listing::kDeleted));
+  HELIUM_ASSIGN(const json project, pick_by_name(deleted, "deleted project", options.name));
+  HELIUM_ASSIGN(const json response, api.change("POST", "/projects/" + field_text(project, "id") + "/recover"));
   return print_result(response.at("project"), fmt::format("Recovered project '{}'.", field_text(project, "name")));
+}
+
+struct UpgradeArguments {
+  std::string project, branch, name;
+  int pg_version = 0;
+  bool is_dry_run = false, is_forced = false;
+};
+
+Status upgrade_project(const ApiClient& api, const UpgradeArguments& arguments) {
+  HELIUM_ASSIGN(const ProjectClient project, open_project(api, arguments.project));
+  HELIUM_ASSIGN(const json source, project.find_branch(arguments.branch));
+  json request{{"pg_version", arguments.pg_version}, {"dry_run", arguments.is_dry_run}, {"force", arguments.is_forced}};
+  if (!arguments.name.empty()) request["name"] = arguments.name;
+  HELIUM_ASSIGN(json response, api.change("POST", project.path_of(source) + "/upgrade", request));
+  for (const std::string& warning : response.at("operations").at(0).value("warnings", std::vector<std::string>()))
+    print_progress("warning: {}", warning);
+  HELIUM_ASSIGN(response["branch"], project.find_branch(field_text(response.at("branch"), "id")));
+  const std::string name = field_text(source, "name"), old_version = field_text(source, "pg_version");
+  if (arguments.is_dry_run) {
+    return print_result(
+        response, fmt::format("Branch '{0}' is a copy of '{1}' with PostgreSQL {2}. '{1}' is unchanged.\n"
+                              "'helium branch connection-string {0} --project {3}' prints its connection string.",
+                              field_text(response["branch"], "name"), name, arguments.pg_version, arguments.project));
+  }
+  HELIUM_ASSIGN(const json backup, project.find_branch(field_text(response, "backup_branch_id")));
+  return print_result(response, fmt::format("Branch '{}' now has PostgreSQL {}, with the same connection strings.\n"
+                                            "Its last state with PostgreSQL {} is kept as branch '{}'.",
+                                            name, arguments.pg_version, old_version, field_text(backup, "name")));
 }
 
 }  // namespace
 
-CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::string& name,
-                              const std::string& description, std::function<Status(const ProjectClient&)> action) {
-  CLI::App* command = add_api_command(line, parent, name, description, [action](const ApiClient& api) -> Status {
+Action prepare_action(const Command& command, std::function<Status(const ProjectClient&)> action) {
+  const Action prepared = prepare_action(command, [action](const ApiClient& api) -> Status {
     HELIUM_ASSIGN(const ProjectClient project, open_project(api, api_options().project));
     return action(project);
   });
-  add_project_option(command, api_options().project);
-  return command;
+  command.project(api_options().project);
+  return prepared;
 }
 
-Status print_creation(const nlohmann::json& response, const std::string& kind) {
-  const nlohmann::json& created = response.at(kind);
+Status print_creation(const json& response, const std::string& kind) {
+  const json& created = response.at(kind);
   const std::string message =
       fmt::format("Created {} '{}' ({}).", kind, field_text(created, "name"), field_text(created, "id"));
-  const nlohmann::json connections = response.value("connection_uris", nlohmann::json::array());
+  const json connections = response.value("connection_uris", json::array());
   if (api_options().as_json) return print_result(response, "");
   print_progress("{}", message);
   if (!connections.empty()) print_line("{}", field_text(connections[0], "connection_uri"));
@@ -209,50 +227,55 @@ Status print_creation(const nlohmann::json& response, const std::string& kind) {
 
 void add_project_commands(CommandLine& line) {
   static ProjectOptions options;
-  CLI::App& group = *add_group(line.app, "project", "Manage projects. A project has branches, roles and databases.");
-  const auto add = [&](const char* name, const char* description, Status (*action)(const ApiClient&)) {
-    return add_api_command(line, group, name, description, action);
+  const Command group = line.group("project", "Manage projects. A project has branches, roles and databases.");
+  const auto add = [&](const char* name, const char* description,
+                       Status (*action)(const ApiClient&, const ProjectOptions&)) {
+    return add_command(group, name, description, [action](const ApiClient& api) { return action(api, options); });
   };
-  const auto required_name = [](CLI::App* command) {
-    not_empty(command->add_option("project", options.name, "Name or ID of the project."))->required();
-    return command;
-  };
-  const auto optional_name = [](CLI::App* command) {
-    not_empty(command->add_option("project", options.name,
-                                  "Name or ID of the project. Default: the default project, or the only one."));
-    return command;
-  };
-  add("list", "List the projects.", [](const ApiClient& api) {
-    return list_projects(api, options.is_deleted);
-  })->add_flag("--deleted", options.is_deleted, "List the deleted projects that you can still recover.");
+  const char* const required_name = "Name or ID of the project.";
+  const char* const optional_name = "Name or ID of the project. Default: the default project, or the only one.";
 
-  CLI::App* command = add("create", "Create a project with the branch 'main', and print its connection string.",
-                          [](const ApiClient& api) { return create_project(api, options); });
-  not_empty(command->add_option("name", options.name, "Name of the new project."))->required();
-  command->add_option("--pg-version", options.pg_version,
-                      "Major version of PostgreSQL. Default: the newest one that is installed on the server.");
-  not_empty(command->add_option("--database", options.database, "Name of the first database. Default: neondb."));
-  not_empty(command->add_option("--role", options.role, "Name of the database's owner. Default: DATABASE_owner."));
-  options.locale.add_to(*command, "C.UTF-8");
-  add_project_settings(command, options);
+  add("list", "List the projects.", list_projects)
+      .flag("--deleted", options.is_deleted, "List the deleted projects that you can still recover.");
+  const Command create =
+      add("create", "Create a project with the branch 'main', and print its connection string.", create_project);
+  create.nonempty("name", options.name, "Name of the new project.", kRequired)
+      .option("--pg-version", options.pg_version,
+              "Major version of PostgreSQL. Default: the newest one that is installed on the server.")
+      .nonempty("--database", options.database, "Name of the first database. Default: neondb.")
+      .nonempty("--role", options.role, "Name of the database's owner. Default: DATABASE_owner.");
+  options.locale.add_to(create, "C.UTF-8");
+  with_project_settings(create, options);
+  add("get", "Show a project and its settings.", show_project).nonempty("project", options.name, optional_name);
+  with_project_settings(add("set", "Change the settings and quotas of a project.", update_project), options)
+      .nonempty("project", options.name, optional_name)
+      .option("--unset", options.removed_pg_settings, "Remove a PostgreSQL setting from the project. May be repeated.",
+              kRepeated)
+      .value_name("NAME");
+  add("rename", "Rename a project.", update_project)
+      .nonempty("project", options.name, required_name, kRequired)
+      .nonempty("new_name", options.new_name, "New name of the project.", kRequired);
 
-  optional_name(add("get", "Show a project and its settings.",
-                    [](const ApiClient& api) { return show_project(api, options.name); }));
-  const auto update = [](const ApiClient& api) { return update_project(api, options); };
-  command = optional_name(add("set", "Change the settings and quotas of a project.", update));
-  add_project_settings(command, options);
-  command
-      ->add_option("--unset", options.removed_pg_settings,
-                   "Remove a PostgreSQL setting from the project. May be repeated.")
-      ->type_name("NAME")
-      ->allow_extra_args(false);
-  command = required_name(add("rename", "Rename a project.", update));
-  not_empty(command->add_option("new_name", options.new_name, "New name of the project."))->required();
-  add_upgrade_command(line, group);
-  required_name(add("delete", "Delete a project. By default, you can recover it for 7 days.",
-                    [](const ApiClient& api) { return delete_project(api, options.name); }));
-  required_name(add("recover", "Recover a deleted project.",
-                    [](const ApiClient& api) { return recover_project(api, options.name); }));
+  static UpgradeArguments upgrade;
+  add_command(group, "upgrade",
+              "Upgrade a project to a newer major version of PostgreSQL. The branch accepts no connections "
+              "meanwhile.",
+              [](const ApiClient& api) { return upgrade_project(api, upgrade); })
+      .nonempty("project", upgrade.project, required_name, kRequired)
+      .option("--to", upgrade.pg_version, "New major version of PostgreSQL, for example 18.", kRequired)
+      .nonempty("--branch", upgrade.branch, "Branch to upgrade. Default: the default branch.")
+      .flag("--dry-run", upgrade.is_dry_run,
+            "Leave the branch running and unchanged, and keep the upgraded copy as a new branch.")
+      .nonempty("--name", upgrade.name,
+                "Name of the branch that keeps the old version, or of the copy in a dry run. Default: "
+                "BRANCH_pgVERSION.")
+      .flag("--force", upgrade.is_forced,
+            "Upgrade although unlogged tables lose their rows, replication slots are dropped, or subscriptions "
+            "are disabled.");
+  add("delete", "Delete a project. By default, you can recover it for 7 days.", delete_project)
+      .nonempty("project", options.name, required_name, kRequired);
+  add("recover", "Recover a deleted project.", recover_project)
+      .nonempty("project", options.name, required_name, kRequired);
 }
 
 }  // namespace helium::cli

@@ -1,5 +1,5 @@
-// Declares `helium project`, `branch`, `snapshot`, `role`, `database` and `webhook`, and the helpers that these
-// commands share.
+// Declares `helium project`, `branch`, `snapshot`, `masking`, `role`, `database` and `webhook`, and the helpers that
+// these commands share.
 #pragma once
 
 #include "cli/projects/lookup.h"
@@ -9,9 +9,9 @@ namespace helium::cli {
 
 void add_project_commands(CommandLine& line);
 void add_branch_commands(CommandLine& line);
-void add_branch_connect_commands(CommandLine& line, CLI::App& group);
-void add_upgrade_command(CommandLine& line, CLI::App& group);
+void add_branch_connect_commands(const Command& group);
 void add_snapshot_commands(CommandLine& line);
+void add_masking_commands(CommandLine& line);
 void add_role_commands(CommandLine& line);
 void add_database_commands(CommandLine& line);
 void add_webhook_commands(CommandLine& line);
@@ -20,25 +20,39 @@ void add_webhook_commands(CommandLine& line);
 // after it, and saves them for psql. Call it before parsing.
 void split_off_psql_arguments(const CLI::App& app, std::vector<std::string>& arguments);
 
-// Adds an API command with the option --project.
-CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::string& name,
-                              const std::string& description, std::function<Status(const ProjectClient&)> action);
+// Adds the options --context, --json and --project.
+Action prepare_action(const Command& command, std::function<Status(const ProjectClient&)> action);
+inline CLI::App* add_project_command(CommandLine&, CLI::App& parent, const std::string& name,
+                                     const std::string& description,
+                                     std::function<Status(const ProjectClient&)> action) {
+  return add_command(Command(&parent), name, description, action).get();
+}
 
 // The options --locale and --locale-provider of a new project or database.
 struct LocaleOptions {
   std::string name, provider;
 
   // `default_locale` completes the help text "Default: ...". The object must outlive the command.
-  void add_to(CLI::App& command, const std::string& default_locale);
+  void add_to(const Command& command, const std::string& default_locale);
   // Sets the API's fields in a `project` or `database` object, for the options that the user has given.
-  void fill(nlohmann::json& object) const;
+  void fill(json& object) const;
 };
 
 // Prints the result of creating a project or a branch. Only the connection string goes to stdout, for use in scripts.
-Status print_creation(const nlohmann::json& response, const std::string& kind);
+Status print_creation(const json& response, const std::string& kind);
 
 // Prints the names that can follow `words`, which is the command line so far. Returns false if the
 // next word is not the name of a context, project, branch, role, database or setting. Ignores errors.
 bool complete_api_names(const CLI::App& command, const std::vector<std::string>& words);
+
+// The options of `helium branch create` that make a schema-only or anonymized copy.
+struct CopyOptions {
+  bool is_schema_only = false, is_anonymized = false;
+  std::string rules_file, to_project;
+  bool is_set() const { return is_schema_only || is_anonymized || !to_project.empty(); }
+};
+
+// Creates a copy and waits for it. `request` is the request that would create an ordinary branch in `project`.
+Status create_branch_copy(const ProjectClient& project, const json& request, const CopyOptions& options);
 
 }  // namespace helium::cli

@@ -25,10 +25,9 @@ struct InterruptScope {
   ~InterruptScope() { std::signal(SIGINT, previous); }
 };
 
-Status run_admin_action(const CLI::App* command, AdminAction action) {
+Status run_admin_action(std::string* project, const AdminAction& action) {
   HELIUM_ASSIGN(const ApiClient api, connect_to_selected_context());
-  if (std::string* project = project_options()[command]; project != nullptr && project->empty())
-    *project = selected_project(api);
+  if (project != nullptr && project->empty()) *project = selected_project(api);
   while (true) {
     const Status done = action.run(api);
     if (done || !done.error().message.starts_with(admin::kUnconfirmedDeletion)) return done;
@@ -40,12 +39,12 @@ Status run_admin_action(const CLI::App* command, AdminAction action) {
 }
 
 // Waits for an election. After that error, the command has not begun.
-Result<nlohmann::json> start_on_leader(const ApiClient& api, const admin::CommandRequest& request) {
+Result<json> start_on_leader(const ApiClient& api, const admin::CommandRequest& request) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
   for (;; std::this_thread::sleep_for(Timeout(100))) {
     if (has_got_sigint) return fail(ErrorCode::kCanceled, "the command was interrupted");
     api.if_stopped = IfStopped::kStart;  // A leader that hands over exits.
-    Result<nlohmann::json> response = api.post_admin("/commands", request);
+    Result<json> response = api.post_admin("/commands", request);
     if (response || std::chrono::steady_clock::now() > deadline) return response;
     const std::string& message = response.error().message;
     if (!message.starts_with(election::kNoLeaderMessage)) return response;
@@ -54,12 +53,9 @@ Result<nlohmann::json> start_on_leader(const ApiClient& api, const admin::Comman
 
 }  // namespace
 
-CLI::App* set_action(CommandLine& line, CLI::App* command, AdminAction action, void (*after_parsing)()) {
+Action prepare_action(const Command& command, AdminAction action) {
   add_context_option(command);
-  return command->callback([=, &line] {
-    if (after_parsing != nullptr) after_parsing();
-    line.action = [=] { return run_admin_action(command, action); };
-  });
+  return [=] { return run_admin_action(command.project_variable(), action); };
 }
 
 std::string selected_project(const ApiClient& api) {
@@ -72,7 +68,7 @@ Status call_command(const ApiClient& api, const admin::CommandRequest& request) 
     return fail(ErrorCode::kInvalid, "an argument is not valid UTF-8, or is not a finite number");
   constexpr int kPollsAfterInterrupt = 8;
   const InterruptScope interruptible;
-  Result<nlohmann::json> response = start_on_leader(api, request);
+  Result<json> response = start_on_leader(api, request);
   if (!response) return fail(response.error());
   for (int interrupts = 0; response;) {
     const auto progress = response->get<admin::CommandProgress>();

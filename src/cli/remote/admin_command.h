@@ -18,15 +18,10 @@
 namespace helium::cli {
 
 struct AdminAction {
-  Status (*run)(const ApiClient& api);  // It is called again after the user has confirmed a deletion.
+  std::function<Status(const ApiClient&)> run;  // It is called again after the user has confirmed a deletion.
 };
-
-// These add the option --context. `after_parsing` may throw a CLI::ParseError.
-CLI::App* set_action(CommandLine& line, CLI::App* command, AdminAction action, void (*after_parsing)() = nullptr);
-inline CLI::App* add_action(CommandLine& line, CLI::App& parent, const std::string& name,
-                            const std::string& description, AdminAction action) {
-  return set_action(line, add_command(parent, name, description), action);
-}
+// Adds the option --context.
+Action prepare_action(const Command& command, AdminAction action);
 
 // Returns $HELIUM_PROJECT, or else the project of a remote context, or else an empty string.
 std::string selected_project(const ApiClient& api);

@@ -14,7 +14,7 @@ namespace {
 constexpr Timeout kApiResponseTimeout = std::chrono::minutes(3), kApiBusyTimeout = std::chrono::minutes(1);
 constexpr Backoff kApiBackoff{Timeout(50), Timeout(1000)};
 
-Error api_error(int status, const nlohmann::json& body) {
+Error api_error(int status, const json& body) {
   const std::string message = field_text(body, "message");
   if (message.empty()) {
     return {.code = ErrorCode::kInvalid,
@@ -29,7 +29,7 @@ Error api_error(int status, const nlohmann::json& body) {
 
 }  // namespace
 
-std::string field_text(const nlohmann::json& object, const std::string& field) {
+std::string field_text(const json& object, const std::string& field) {
   if (!object.contains(field) || object[field].is_null()) return "";
   return object[field].is_string() ? object[field].get<std::string>() : object[field].dump();
 }
@@ -74,22 +74,20 @@ Result<http::Response> ApiClient::send(const std::string& method, const std::str
               hint);
 }
 
-Result<nlohmann::json> ApiClient::request(const std::string& method, const std::string& path,
-                                          const nlohmann::json& body) const {
+Result<json> ApiClient::request(const std::string& method, const std::string& path, const json& body) const {
   return request_target(method, base_path_ + path, body);
 }
 
-Result<nlohmann::json> ApiClient::post_admin(const std::string& path, const nlohmann::json& body) const {
+Result<json> ApiClient::post_admin(const std::string& path, const json& body) const {
   return request_target("POST", base_path_.substr(0, base_path_.rfind("/api/v2")) + "/admin/v1" + path, body);
 }
 
-Result<nlohmann::json> ApiClient::request_target(const std::string& method, const std::string& path,
-                                                 const nlohmann::json& body) const {
+Result<json> ApiClient::request_target(const std::string& method, const std::string& path, const json& body) const {
   const auto deadline = std::chrono::steady_clock::now() + kApiBusyTimeout;
   for (uint64_t attempt = 0;; ++attempt) {
     HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : json_text(body)));
-    if (response.status == 204) return nlohmann::json();
-    nlohmann::json content = try_parse_json(response.body);
+    if (response.status == 204) return json();
+    json content = try_parse_json(response.body);
     if (response.status / 100 == 2 && !content.is_discarded()) return content;
     if (response.status == 503 && !remote_) {
       Error error = api_error(response.status, content);
@@ -103,7 +101,7 @@ Result<nlohmann::json> ApiClient::request_target(const std::string& method, cons
   }
 }
 
-Status ApiClient::wait_for(nlohmann::json& operation) const {
+Status ApiClient::wait_for(json& operation) const {
   const std::string id = field_text(operation, "id");
   const std::string path = fmt::format("/projects/{}/operations/{}", field_text(operation, "project_id"), id);
   std::string reported, reported_progress;
@@ -115,18 +113,17 @@ Status ApiClient::wait_for(nlohmann::json& operation) const {
         !progress.empty() && progress != reported_progress)
       print_progress("{} ...", reported_progress = progress);
     std::this_thread::sleep_for(kApiBackoff.at(attempt));
-    HELIUM_ASSIGN(const nlohmann::json current, get(path));
+    HELIUM_ASSIGN(const json current, get(path));
     operation = current.at("operation");
   }
   if (field_text(operation, "status") != "failed") return {};
   return fail(ErrorCode::kInvalid, field_text(operation, "error"));
 }
 
-Result<nlohmann::json> ApiClient::change(const std::string& method, const std::string& path,
-                                         const nlohmann::json& body) const {
-  HELIUM_ASSIGN(nlohmann::json response, request(method, path, body));
+Result<json> ApiClient::change(const std::string& method, const std::string& path, const json& body) const {
+  HELIUM_ASSIGN(json response, request(method, path, body));
   if (!response.contains("operations")) return response;
-  for (nlohmann::json& operation : response["operations"]) HELIUM_TRY(wait_for(operation));
+  for (json& operation : response["operations"]) HELIUM_TRY(wait_for(operation));
   return response;
 }
 

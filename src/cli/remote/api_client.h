@@ -13,6 +13,8 @@
 
 namespace helium::cli {
 
+using nlohmann::json;
+
 enum class IfStopped { kStart, kFail };
 
 // The cluster on this machine. The program sets these to functions of offline/ before it runs a command.

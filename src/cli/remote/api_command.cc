@@ -11,8 +11,8 @@ ApiOptions& api_options() {
   return options;
 }
 
-void add_context_option(CLI::App* command) {
-  not_empty(command->add_option("--context", api_options().context, "Server to use. Default: the current context."));
+void add_context_option(const Command& command) {
+  command.nonempty("--context", api_options().context, "Server to use. Default: the current context.");
 }
 
 Result<ApiClient> connect_to_selected_context() {
@@ -20,29 +20,23 @@ Result<ApiClient> connect_to_selected_context() {
   return ApiClient::for_context(context);
 }
 
-CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
-                          std::function<Status(const ApiClient&)> action) {
-  CLI::App* command = add_action(line, parent, name, description, [action]() -> Status {
+Action prepare_action(const Command& command, std::function<Status(const ApiClient&)> action) {
+  add_context_option(command);
+  command.json_flag(api_options().as_json);
+  return [action]() -> Status {
     HELIUM_ASSIGN(const ApiClient api, connect_to_selected_context());
     try {
       return action(api);
-    } catch (const nlohmann::json::exception& error) {
+    } catch (const json::exception& error) {
       return fail(ErrorCode::kCorrupt, fmt::format("the server's response has an unexpected form: {}", error.what()));
     }
-  });
-  add_context_option(command);
-  command->add_flag("--json", api_options().as_json, "Print the output as JSON.");
-  return command;
+  };
 }
 
 Status check_command_supports_context(const CLI::App& app) {
-  std::string path = app.get_name();
-  const CLI::App* command = &app;
-  while (!command->get_subcommands().empty()) {
-    command = command->get_subcommands().front();
-    path += " " + command->get_name();
-  }
-  if (command->get_option_no_throw("--context") || path.starts_with("helium context") || path == "helium completion")
+  const CLI::App& command = parsed_command(app);
+  const std::string path = command_path(command);
+  if (command.get_option_no_throw("--context") || path.starts_with("helium context") || path == "helium completion")
     return {};
   HELIUM_ASSIGN(const std::string context, selected_context(api_options().context));
   if (context == kLocalContext) return {};
@@ -69,19 +63,19 @@ std::vector<std::string> expand_remote_shortcut(std::vector<std::string> argumen
   return arguments;
 }
 
-Status print_result(const nlohmann::json& value, const std::string& text) {
+Status print_result(const json& value, const std::string& text) {
   print_line("{}", api_options().as_json ? value.dump(2) : text);
   return {};
 }
 
-Status print_rows(const nlohmann::json& value, const std::vector<std::string>& header,
+Status print_rows(const json& value, const std::vector<std::string>& header,
                   const std::vector<std::vector<std::string>>& rows) {
   std::string table = state::format_table(header, rows);
   table.pop_back();
   return print_result(value, table);
 }
 
-Status print_fields(const nlohmann::json& value, const std::vector<std::pair<std::string, std::string>>& fields) {
+Status print_fields(const json& value, const std::vector<std::pair<std::string, std::string>>& fields) {
   size_t width = 0;
   for (const auto& [name, content] : fields) width = std::max(width, name.size() + 2);
   std::string text;
@@ -96,7 +90,7 @@ Result<std::string> api_time(const std::string& text) {
   return format_rfc3339(time);
 }
 
-std::string field_time(const nlohmann::json& object, const std::string& field) {
+std::string field_time(const json& object, const std::string& field) {
   const Result<Timestamp> time = parse_timestamp(field_text(object, field));
   return time ? format_timestamp(*time).substr(0, 19) + "+00" : "";
 }

@@ -13,13 +13,12 @@ struct ApiOptions {
 };
 ApiOptions& api_options();
 
-void add_context_option(CLI::App* command);
+void add_context_option(const Command& command);
 Result<ApiClient> connect_to_selected_context();
 
-// Adds a command with the options --context and --json. If `action` throws because a response lacks a field, the
+// Adds the options --context and --json. If `action` throws because a response lacks a field, the
 // command fails with an error.
-CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
-                          std::function<Status(const ApiClient&)> action);
+Action prepare_action(const Command& command, std::function<Status(const ApiClient&)> action);
 
 // Returns an error if the parsed command works only on the server's machine, but a remote context is selected.
 Status check_command_supports_context(const CLI::App& app);
@@ -28,15 +27,15 @@ Status check_command_supports_context(const CLI::App& app);
 std::vector<std::string> expand_remote_shortcut(std::vector<std::string> arguments);
 
 // These functions print a command's result: `value` with --json, and otherwise the text or the table.
-Status print_result(const nlohmann::json& value, const std::string& text);
-Status print_rows(const nlohmann::json& value, const std::vector<std::string>& header,
+Status print_result(const json& value, const std::string& text);
+Status print_rows(const json& value, const std::vector<std::string>& header,
                   const std::vector<std::vector<std::string>>& rows);
 // Prints one "name: value" line for each field that has a value.
-Status print_fields(const nlohmann::json& value, const std::vector<std::pair<std::string, std::string>>& fields);
+Status print_fields(const json& value, const std::vector<std::pair<std::string, std::string>>& fields);
 // Converts a time such as "in 2 days" to the API's form. Errors: those of parse_time().
 Result<std::string> api_time(const std::string& text);
 // Returns a time field as "2026-11-22 06:00:00+00", or an empty string if it is missing.
-std::string field_time(const nlohmann::json& object, const std::string& field);
+std::string field_time(const json& object, const std::string& field);
 
 // Adds `helium context`, and --context before the command.
 void add_context_commands(CommandLine& line);

@@ -36,8 +36,16 @@ Result<std::string> read_api_key(const std::string& file) {
 
 Result<std::string> context_project_id(const Context& context, const std::string& project) {
   HELIUM_ASSIGN(const ApiClient api, ApiClient::for_server(context));
-  HELIUM_ASSIGN(const nlohmann::json found, find_project(api, project));
+  HELIUM_ASSIGN(const json found, find_project(api, project));
   return field_text(found, "id");
+}
+
+// Prints a note if an environment variable overrides the current context.
+Status note_overridden_context(const std::string& current) {
+  HELIUM_ASSIGN(const std::string selected, selected_context(""));
+  if (selected != current)
+    print_progress("note: this shell uses context '{}', because HELIUM_CONTEXT or HELIUM_REPO_DIR is set", selected);
+  return {};
 }
 
 // Sends a request before it stores the context, so that a wrong URL, CA or key is reported at once.
@@ -63,15 +71,7 @@ Status add_context(const ContextOptions& options) {
   contexts.contexts[contexts.current = options.name] = context;
   HELIUM_TRY(store_contexts(contexts));
   print_line("Added context '{}' for {} and made it the current one.", options.name, options.url);
-  return {};
-}
-
-// Prints a note if an environment variable overrides the current context.
-Status note_overridden_context(const std::string& current) {
-  HELIUM_ASSIGN(const std::string selected, selected_context(""));
-  if (selected != current)
-    print_progress("note: this shell uses context '{}', because HELIUM_CONTEXT or HELIUM_REPO_DIR is set", selected);
-  return {};
+  return note_overridden_context(options.name);
 }
 
 Status use_context(const ContextOptions& options) {
@@ -107,7 +107,7 @@ Status list_contexts() {
   HELIUM_ASSIGN(Contexts contexts, load_contexts());
   HELIUM_ASSIGN(const std::string selected, selected_context(api_options().context));
   contexts.contexts[kLocalContext] = {};
-  nlohmann::json list = nlohmann::json::array();
+  json list = json::array();
   std::vector<std::vector<std::string>> rows;
   for (const auto& [name, context] : contexts.contexts) {
     list.push_back({{"name", name}, {"url", context.url}, {"project", context.project}, {"current", name == selected}});
@@ -120,37 +120,26 @@ Status list_contexts() {
 
 void add_context_commands(CommandLine& line) {
   static ContextOptions options;
-  not_empty(line.app.add_option("--context", api_options().context, "Server to use. Default: the current context."));
-  CLI::App& group = *add_group(line.app, "context",
-                               "Manage the remote servers that you work with. The context 'local' is the cluster on "
-                               "this machine.");
-  const auto add_name = [](CLI::App* command) {
-    command->add_option("name", options.name, "Name of the context.")->required();
-    return command;
+  add_context_option(line);
+  const Command group = line.group(
+      "context", "Manage the remote servers that you work with. The context 'local' is the cluster on this machine.");
+  const auto add = [&](const char* name, const char* description, const Action& action) {
+    return add_command(group, name, description, action)
+        .option("name", options.name, "Name of the context.", kRequired);
   };
-  const auto add_project = [](CLI::App* command) {
-    not_empty(command->add_option("--project", options.project, "Project to use by default in this context."));
-  };
-  CLI::App* command =
-      add_name(add_action(line, group, "add", "Add a remote server, and make it the current context.", []() -> Status {
-        HELIUM_TRY(add_context(options));
-        return note_overridden_context(options.name);
-      }));
-  command->add_option("url", options.url, "URL of the server's API, for example https://api.db.example.org:7480.")
-      ->required();
-  not_empty(command->add_option("--api-key-file", options.key_file,
-                                "File that contains the API key. Default: the key is read from HELIUM_API_KEY, or "
-                                "else from standard input."));
-  not_empty(
-      command->add_option("--ca-file", options.ca_file,
-                          "CA certificate to trust, such as the output of 'helium ca' on the server. Default: the "
-                          "system's CAs."));
-  add_project(command);
-  add_action(line, group, "list", "List the contexts.", list_contexts)
-      ->add_flag("--json", api_options().as_json, "Print the output as JSON.");
-  add_project(
-      add_name(add_action(line, group, "use", "Make a context the current one.", [] { return use_context(options); })));
-  add_name(add_action(line, group, "remove", "Remove a context.", [] { return remove_context(options.name); }));
+  add("add", "Add a remote server, and make it the current context.", [] { return add_context(options); })
+      .option("url", options.url, "URL of the server's API, for example https://api.db.example.org:7480.", kRequired)
+      .nonempty("--api-key-file", options.key_file,
+                "File that contains the API key. Default: the key is read from HELIUM_API_KEY, or else from standard "
+                "input.")
+      .nonempty("--ca-file", options.ca_file,
+                "CA certificate to trust, such as the output of 'helium ca' on the server. Default: the system's CAs.")
+      .nonempty("--project", options.project, "Project to use by default in this context.");
+  add_command(group, "list", "List the contexts.", list_contexts).json_flag(api_options().as_json);
+  add("use", "Make a context the current one.", [] {
+    return use_context(options);
+  }).nonempty("--project", options.project, "Project to use by default in this context.");
+  add("remove", "Remove a context.", [] { return remove_context(options.name); });
 }
 
 }  // namespace helium::cli

@@ -2,10 +2,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "cli/arguments.h"
 #include "cli/offline/auth_probe.h"
-#include "cli/offline/nodes/local_node.h"
-#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "control/admin/text.h"
 #include "common/state/error_codes.h"
@@ -15,14 +12,10 @@
 #include "node/daemons/daemons.h"
 #include "common/state/table.h"
 #include "cli/offline/commands/commands.h"
+#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {
-
-Result<auth::Keyring> open_cluster_keys() {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  return state::open_keys(cluster);
-}
 
 bool is_advertised_elsewhere(const state::ClusterConfig& config) {
   std::set<std::string> hosts{config.advertised_broker_address().host};
@@ -33,7 +26,7 @@ bool is_advertised_elsewhere(const state::ClusterConfig& config) {
 
 // Enables authentication. The cluster is stopped while config.json changes, so no process ever runs without
 // authentication in a cluster that is configured to require it.
-Status enable_auth(bool pgpass) {
+Status enable_auth(bool no_pgpass) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const bool was_running = !probe_authentication(cluster).empty();
   if (!was_running) print_progress("The cluster is not running. Run 'helium start' to start it.");
@@ -46,10 +39,7 @@ Status enable_auth(bool pgpass) {
     return fail(ErrorCode::kInvalid,
                 "cannot enable authentication, because config.json advertises a daemon on another host",
                 "Tokens are sent only to this machine. Remove the advertised address first.");
-  const Status stopped = stop_cluster(node::StopMode::kFast);
-  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
-  if (!stopped)
-    print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
+  HELIUM_TRY(tolerate_unclean_stop(stop_cluster(node::StopMode::kFast)));
   {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
     HELIUM_TRY(cluster.load());
@@ -58,7 +48,7 @@ Status enable_auth(bool pgpass) {
                   "Run the command again.");
     HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
       config.auth = true;
-      config.pgpass = pgpass;
+      config.pgpass = !no_pgpass;
       return state::create_keys(cluster);
     }));
   }
@@ -68,26 +58,21 @@ Status enable_auth(bool pgpass) {
   return was_running ? start_cluster(true) : Status();
 }
 
-Status show_auth(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+Status show_auth(const state::Cluster& cluster) {
   std::vector<std::string> key_ids, replicas;
   if (cluster.config.auth) {
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     for (const auth::PublicKey& key : keys.state().trust.keys) key_ids.push_back(key.id());
     for (const auto& [name, digest] : keys.state().trust.replicas) replicas.push_back(name);
   }
-  nlohmann::json out{{"auth", cluster.config.auth},
-                     {"keys", key_ids},
-                     {"replicas", replicas},
-                     {"processes", nlohmann::json::object()}};
+  json out{{"auth", cluster.config.auth}, {"keys", key_ids}, {"replicas", replicas}, {"processes", json::object()}};
   std::vector<std::vector<std::string>> rows;
   for (const AuthProbe& probe : probe_authentication(cluster)) {
     out["processes"][probe.name] = probe.describe();
     rows.push_back({probe.name, probe.describe()});
   }
-  if (as_json) {
-    print_line("{}", out.dump(2));
-  } else if (!cluster.config.auth) {
+  if (api_options().as_json) return state::print_json(out);
+  if (!cluster.config.auth) {
     print_line(
         "Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
         "on.");
@@ -100,8 +85,8 @@ Status show_auth(bool as_json) {
   return {};
 }
 
-Status show_password() {
-  HELIUM_ASSIGN(const auth::Keyring keys, open_cluster_keys());
+Status show_password(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
   print_line("{}", keys.state().admin_password);
   return {};
 }
@@ -109,43 +94,37 @@ Status show_password() {
 }  // namespace
 
 void add_auth_commands(CommandLine& line) {
-  static bool no_pgpass = false, as_json = false;
+  static bool no_pgpass = false;
   static std::string replica, tenant_id, branch = "main";
-  CLI::App& group = *add_group(line.app, "auth",
-                               "Manage authentication: signing keys, tokens, and the password of "
-                               "cloud_admin.");
-  add_action(line, group, "enable", "Turn on authentication. A running cluster is restarted.", [] {
-    return enable_auth(!no_pgpass);
-  })->add_flag("--no-pgpass", no_pgpass, "Do not write the password of cloud_admin to ~/.pgpass.");
-  add_action(line, group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.",
-             HELIUM_ADMIN_ACTION(rotate_keys));
-  add_action(line, group, "status",
-             "Show the signing keys, the replica tokens, and whether each process rejects "
-             "unauthenticated requests.",
-             [] { return show_auth(as_json); })
-      ->add_flag("--json", as_json, "Print the output as JSON.");
-  add_action(line, group, "password", "Print the password of the superuser cloud_admin.", show_password);
-  CLI::App* token = add_action(line, group, "token",
-                               "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
-                               "create a token for an external replica.",
-                               AdminAction{[](const ApiClient& api) {
-                                 return replica.empty()
-                                            ? HELIUM_CALL(api, show_control_token)
-                                            : HELIUM_CALL(api, make_replica_token, replica, tenant_id, branch);
-                               }});
-  CLI::Option* replica_option =
-      not_empty(token->add_option("--replica", replica,
-                                  "Create a token with this name, with which a plain PostgreSQL standby "
-                                  "or pg_receivewal can read WAL."));
-  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")
-      ->capture_default_str()
-      ->needs(replica_option);
-  add_project_option(token, tenant_id);
-  token->get_option("--tenant-id")->needs(replica_option);
-  add_action(line, group, "revoke", "Revoke a replica's token and close its connections.",
-             HELIUM_ADMIN_ACTION(revoke_replica, replica))
-      ->add_option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.")
-      ->required();
+  const AdminAction token{[](const ApiClient& api) {
+    return replica.empty() ? HELIUM_CALL(api, show_control_token)
+                           : HELIUM_CALL(api, make_replica_token, replica, tenant_id, branch);
+  }};
+  const Command group =
+      line.group("auth", "Manage authentication: signing keys, tokens, and the password of cloud_admin.");
+  add_command(group, "enable", "Turn on authentication. A running cluster is restarted.", [] {
+    return enable_auth(no_pgpass);
+  }).flag("--no-pgpass", no_pgpass, "Do not write the password of cloud_admin to ~/.pgpass.");
+  add_command(group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.",
+              HELIUM_ADMIN_ACTION(rotate_keys));
+  add_command(group, "status",
+              "Show the signing keys, the replica tokens, and whether each process rejects unauthenticated requests.",
+              show_auth)
+      .json_flag(api_options().as_json);
+  add_command(group, "password", "Print the password of the superuser cloud_admin.", show_password);
+  add_command(group, "token",
+              "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or create a token for an "
+              "external replica.",
+              token)
+      .nonempty("--replica", replica,
+                "Create a token with this name, with which a plain PostgreSQL standby or pg_receivewal can read WAL.")
+      .option("--branch-name", branch, "Name of the branch whose WAL the replica may read.", kShowsDefault)
+      .needs("--replica")
+      .project(tenant_id)
+      .needs("--replica");
+  add_command(group, "revoke", "Revoke a replica's token and close its connections.",
+              HELIUM_ADMIN_ACTION(revoke_replica, replica))
+      .option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.", kRequired);
 }
 
 }  // namespace helium::cli

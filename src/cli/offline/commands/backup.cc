@@ -1,4 +1,4 @@
-// Implements `helium cluster key` and `restore`, and declares the other commands for recovery.
+// Implements `helium cluster key` and `restore`, and declares `confirm`.
 
 #include "cli/offline/commands/backup.h"
 
@@ -8,8 +8,6 @@
 #include <cstring>
 #include <filesystem>
 
-#include "cli/arguments.h"
-#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/object_store/open_store.h"
@@ -24,6 +22,7 @@
 #include "node/daemons/front.h"
 #include "common/state/table.h"
 #include "cli/offline/commands/commands.h"
+#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {
@@ -31,8 +30,7 @@ namespace {
 // A command waits only briefly for a store that has failed before.
 constexpr Timeout kStateUploadTimeout = std::chrono::seconds(5), kFailingStoreTimeout = std::chrono::seconds(1);
 
-Status print_cluster_key() {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+Status print_cluster_key(const state::Cluster& cluster) {
   // An interrupted init may have left the cluster without a key.
   HELIUM_TRY(backup::ensure_cluster_key(cluster));
   HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
@@ -61,9 +59,7 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
   Result<backup::ClusterKey> key = backup::parse_cluster_key(key_text);
   if (!key) return fail(std::move(key).error().context(fmt::format("read '{}'", arguments.key_file)));
   options.key = *key;
-  char host_name[256] = {};
-  ::gethostname(host_name, sizeof(host_name) - 1);
-  if (options.node.name.empty()) options.node.name = std::string(host_name, std::strcspn(host_name, "."));
+  if (options.node.name.empty()) options.node.name = default_node_name();
   // The daemons run in other working directories.
   const auto make_absolute = [](std::string& path) {
     if (path.empty()) return;
@@ -90,40 +86,6 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
                        : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
                          "confirm'.\nUntil then, no branch expires and nothing deleted is purged.");
   return {};
-}
-
-void add_cluster_restore_command(CommandLine& line, CLI::App& group) {
-  static ClusterRestoreArguments arguments;
-  restore::MachineOptions& machine = arguments.options.machine;
-  CLI::App* command = add_action(line, group, "restore",
-                                 "Rebuild a lost cluster from its object store, in an empty cluster directory. If the "
-                                 "command is interrupted, run it again.",
-                                 [] { return run_cluster_restore(arguments); });
-  not_empty(command->add_option("--object-store", machine.store.text,
-                                "The cluster's object store: a directory, or s3://BUCKET/PREFIX."))
-      ->required();
-  add_s3_options(*command, machine.store.s3);
-  command->add_option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.")->required();
-  command->add_flag("--accept-loss", arguments.options.accepts_loss,
-                    "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.");
-  command->add_flag("--dry-run", arguments.is_dry_run,
-                    "Only check the backup, and print the last uploaded commit of each branch. This is safe while the "
-                    "cluster runs.");
-  command->add_flag("--skip-damaged", arguments.options.skips_damaged,
-                    "Restore what is intact although objects are missing or damaged.");
-  command->add_option("--pg-distrib-dir", machine.pg_distrib_dir,
-                      "Directory with the PostgreSQL installations on this machine. Default: that of the original.");
-  state::NodeConfig& node = arguments.options.node;
-  command->add_option(
-      "--address", node.host,
-      "Host name or IP address at which the surviving nodes reach this machine. It is required if other "
-      "nodes have survived.");
-  command->add_option("--name", node.name, "Name of this machine as a node. Default: its host name.");
-  command->add_option("--zone", node.zone, "Zone of this machine. Default: that of the lost first node.");
-  command
-      ->add_option("--port-offset", machine.port_offset,
-                   "Number to add to all ports of the cluster, for a drill on the original's machine.")
-      ->check(CLI::Range(-65535, 65535).description(""));
 }
 
 }  // namespace
@@ -159,7 +121,7 @@ void warn_if_not_uploaded(const Status& uploaded) {
     print_progress("warning: {}. The next command or 'helium start' tries again.", uploaded.error().description());
 }
 
-nlohmann::json state_backup_overview(const state::Cluster& cluster) {
+json state_backup_overview(const state::Cluster& cluster) {
   if (state::etcd::is_follower(cluster.dir()))
     return {{"status", "uploaded by the leader"},
             {"lag_seconds", 0},
@@ -174,38 +136,46 @@ nlohmann::json state_backup_overview(const state::Cluster& cluster) {
                                          : fmt::format("changes of the last {} s are not uploaded", lag_seconds + 1);
   if (has_store && !upload.error.empty()) text += fmt::format(" ({})", upload.error);
   return {{"status", text},
-          {"lag_seconds", has_store && upload.lag ? nlohmann::json(lag_seconds) : nlohmann::json()},
+          {"lag_seconds", has_store && upload.lag ? json(lag_seconds) : json()},
           {"is_late", has_store && upload.is_late()},
           {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
 }
 
 void add_backup_commands(CommandLine& line) {
-  CLI::App* group =
-      add_group(line.app, "cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
-  add_action(line, *group, "key",
-             "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
-             print_cluster_key);
-  add_cluster_restore_command(line, *group);
-  add_action(line, *group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
-             HELIUM_ADMIN_ACTION(confirm_restore));
-
-  static admin::RecoverArguments arguments;
-  CLI::App& timeline = *line.app.get_subcommand("timeline");
-  CLI::App* command =
-      add_action(line, timeline, "recover",
-                 "Continue a branch that has lost most of its safekeepers, from the WAL that is left. Without "
-                 "--accept-loss, only print what may be lost.",
-                 HELIUM_ADMIN_ACTION(recover_timeline, arguments));
-  command->add_option("branch", arguments.branch_name, "Name of the branch.")->required();
-  add_project_option(command, arguments.tenant_id);
-  command->add_flag("--accept-loss", arguments.accepts_loss,
-                    "Give up the commits that only the lost or stopped safekeepers have.");
-
-  command = add_action(line, timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
-                       HELIUM_ADMIN_ACTION(adopt_timeline, arguments));
-  command->add_option("timeline-id", arguments.timeline_id, "ID of the timeline.")->required();
-  add_project_option(command, arguments.tenant_id);
-  command->add_option("--branch-name", arguments.branch_name, "Name of the new branch.")->required();
+  static ClusterRestoreArguments arguments;
+  restore::RestoreOptions& options = arguments.options;
+  const Command group =
+      line.group("cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
+  add_command(group, "key",
+              "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
+              print_cluster_key);
+  const Command command =
+      add_command(group, "restore",
+                  "Rebuild a lost cluster from its object store, in an empty cluster directory. If the command is "
+                  "interrupted, run it again.",
+                  [] { return run_cluster_restore(arguments); });
+  command.nonempty("--object-store", options.machine.store.text,
+                   "The cluster's object store: a directory, or s3://BUCKET/PREFIX.", kRequired);
+  add_s3_options(*command.get(), options.machine.store.s3);
+  command.option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.", kRequired)
+      .flag("--accept-loss", options.accepts_loss,
+            "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.")
+      .flag("--dry-run", arguments.is_dry_run,
+            "Only check the backup, and print the last uploaded commit of each branch. This is safe while the "
+            "cluster runs.")
+      .flag("--skip-damaged", options.skips_damaged, "Restore what is intact although objects are missing or damaged.")
+      .option("--pg-distrib-dir", options.machine.pg_distrib_dir,
+              "Directory with the PostgreSQL installations on this machine. Default: that of the original.")
+      .option("--address", options.node.host,
+              "Host name or IP address at which the surviving nodes reach this machine. It is required if other "
+              "nodes have survived.")
+      .option("--name", options.node.name, "Name of this machine as a node. Default: its host name.")
+      .option("--zone", options.node.zone, "Zone of this machine. Default: that of the lost first node.")
+      .option("--port-offset", options.machine.port_offset,
+              "Number to add to all ports of the cluster, for a drill on the original's machine.")
+      .check(CLI::Range(-65535, 65535).description(""));
+  add_command(group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
+              HELIUM_ADMIN_ACTION(confirm_restore));
 }
 
 }  // namespace helium::cli

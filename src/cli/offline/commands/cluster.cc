@@ -1,11 +1,9 @@
-// Implements `helium init`, `start`, `stop`, and the commands for the broker.
+// Implements `helium init`, `start` and `stop`.
 
 #include <fmt/format.h>
 
 #include "cli/offline/commands/backup.h"
 #include "cli/offline/commands/commands.h"
-#include "cli/offline/commands/object_store.h"
-#include "cli/offline/commands/transfer.h"
 #include "cli/offline/settings/config_commands.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
@@ -37,7 +35,6 @@
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
 #include "control/core/computes/assignments.h"
-#include "cli/remote/admin_command.h"
 #include "cli/offline/local_server.h"
 
 namespace helium::cli {
@@ -52,9 +49,9 @@ constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 // init.
 Status check_init_directory(const state::Cluster& cluster) {
   if (cluster.exists()) {
-    return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
-                "Nothing was changed. Run 'helium start' to start it, or remove the directory to create a new "
-                "cluster.");
+    return fail(
+        ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
+        "Nothing was changed. Run 'helium start' to start it, or remove the directory to create a new cluster.");
   }
   std::error_code error;
   for (fs::directory_iterator entry(cluster.dir(), error), end; !error && entry != end; entry.increment(error)) {
@@ -94,16 +91,6 @@ Status check_store_has_no_cluster(const state::ClusterConfig& config) {
   return fail(ErrorCode::kExists, fmt::format("the object store {} already has a cluster", config.object_store),
               "Join that cluster with 'helium node join', bring it back with 'helium cluster restore', or use another "
               "prefix.");
-}
-
-Status start_one(Result<node::Daemon> daemon) {
-  if (!daemon) return fail(std::move(daemon).error());
-  return node::start_daemons({std::move(*daemon)});
-}
-
-Status stop_one(Result<node::Daemon> daemon, node::StopMode mode) {
-  if (!daemon) return fail(std::move(daemon).error());
-  return node::stop_daemons({std::move(*daemon)}, mode);
 }
 
 // Prints a note if a configured port is in use. This is not an error, because the port may be free by the time the
@@ -182,7 +169,30 @@ Status start_replica_node(state::Cluster& cluster) {
   return first_error;
 }
 
-}  // namespace
+// Prints a warning for each safekeeper that stopped before the object store had all of its committed WAL.
+void warn_of_incomplete_uploads(const state::Cluster& cluster) {
+  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
+    const process::DaemonFiles files = cluster.safekeeper_files(safekeeper.id);
+    std::error_code ignored;
+    if (safekeeper.role == state::SafekeeperRole::kRetired ||
+        !std::filesystem::exists(files.dir / "upload_incomplete", ignored))
+      continue;
+    print_progress("warning: safekeeper {} could not upload all of its WAL, so the object store may lack commits. Keep "
+                   "this cluster directory, and check '{}'.",
+                   safekeeper.id, files.log_file.string());
+  }
+}
+
+struct InitOptions {
+  // It has the first pageserver, and no safekeeper. Further daemons use the next higher port numbers.
+  state::ClusterConfig config;
+  uint64_t pageserver_count = 1;
+  uint64_t safekeeper_count = 3;
+  uint16_t safekeeper_port = 5454;
+  uint16_t safekeeper_http_port = 7676;
+  std::string isolation;       // "none", "tenants", or empty for the default.
+  bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
+};
 
 Status init_cluster(InitOptions options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
@@ -264,6 +274,55 @@ Status print_next_steps() {
   return {};
 }
 
+void add_init_command(CommandLine& line) {
+  static InitOptions init;
+  static state::ClusterConfig& config = init.config;
+  static std::string auth = "on";
+  constexpr int kPortTraits = kIsPort | kShowsDefault;
+  config.pgpass = true;
+  const Command command = add_command(line, "init", "Create the directory and the configuration of a new cluster.",
+                                      [] { return init_cluster(init); });
+  command
+      .option("--auth", auth,
+              "Whether tokens and passwords are required. With 'off', every user of this machine has full access.",
+              kShowsDefault)
+      .check(CLI::IsMember({"on", "off"}))
+      .option("--num-safekeepers", init.safekeeper_count,
+              "Number of safekeepers, which store the WAL, from 1 to 9. An odd number is best.", kShowsDefault)
+      .option("--num-pageservers", init.pageserver_count,
+              "Number of pageservers. Each tenant is stored on one of them.", kShowsDefault)
+      .check(CLI::Range(1, 64))
+      .option("--pageserver-port", config.pageservers[0].port,
+              "Page service port of pageserver 1. Further pageservers use the following ports.", kPortTraits)
+      .option("--pageserver-http-port", config.pageservers[0].http_port,
+              "HTTP port of pageserver 1. Further pageservers use the following ports.", kPortTraits)
+      .option("--safekeeper-port", init.safekeeper_port,
+              "WAL service port of safekeeper 1. Further safekeepers use the following ports.", kPortTraits)
+      .option("--safekeeper-http-port", init.safekeeper_http_port,
+              "HTTP port of safekeeper 1. Further safekeepers use the following ports.", kPortTraits)
+      .option("--storage-broker-port", config.storage_broker.port, "Port of the storage broker.", kPortTraits)
+      .option("--storage-broker-http-port", config.storage_broker.http_port,
+              "HTTP port of the storage broker, for status and metrics.", kPortTraits)
+      .option("--object-store", config.object_store,
+              "Where layer files and committed WAL are stored: a directory, s3://BUCKET/PREFIX, or 'none' to keep "
+              "everything on the daemons' local disks. Default: object_store in the cluster directory.")
+      .flag("--only-first", init.is_only_first, "Fail if the object store already has a cluster.")
+      .option("--isolation", init.isolation,
+              "With 'tenants', each endpoint runs in its own sandbox with compute limits, and owners are "
+              "superusers. Needs root. Default: 'tenants' for the cluster of the Debian package, otherwise 'none'.")
+      .check(CLI::IsMember({"none", "tenants"}));
+  command.last_option()->envname("HELIUM_ISOLATION");
+  add_setting_options(*command.get(), config);
+  command.after_parsing([app = command.get()] {
+    config.auth = auth == "on";
+    // Even the default port is a choice if the user names it.
+    config.control.listen.are_chosen = app->count("--api-port") > 0;
+    config.proxy.listen.are_chosen = app->count("--proxy-port") > 0;
+  });
+}
+
+}  // namespace
+
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(backup::check_restore_is_finished(cluster));
@@ -334,25 +393,36 @@ Status stop_cluster(node::StopMode mode) {
   return mode == node::StopMode::kFast ? control::check_stopped_cleanly(cluster, running) : Status();
 }
 
-Status report_storage_start(const state::Cluster& cluster, std::optional<uint64_t> safekeeper) {
-  if (state::etcd::is_follower(cluster.dir()) || !control_daemon_responds(cluster)) return {};
-  return HELIUM_CALL(ApiClient(), update_started_storage, safekeeper);
+Status tolerate_unclean_stop(const Status& stopped) {
+  if (stopped || stopped.error().code != kUncleanStop) return stopped;
+  print_progress("warning: {}", stopped.error().full_text());
+  return {};
 }
 
-Status start_broker() {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-  return start_one(node::broker_daemon(cluster));
+Action prepare_action(const Command&, std::function<Status(state::Cluster&)> action) {
+  return [action]() -> Status {
+    HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+    return action(cluster);
+  };
 }
 
-Status stop_broker(node::StopMode mode) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  return stop_one(node::broker_daemon(cluster), mode);
-}
-
-Status broker_status() {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  return node::print_daemon_status(node::broker_daemon(cluster));
+void add_cluster_commands(CommandLine& line) {
+  static bool without_endpoints = false;
+  const auto start = []() -> Status {
+    HELIUM_TRY(start_cluster_and_unit(!without_endpoints));
+    return without_endpoints ? Status() : print_next_steps();
+  };
+  add_init_command(line);
+  add_command(line, "start",
+              "Start the cluster: the storage daemons (broker, pageservers and safekeepers), the API, the proxy, "
+              "and the endpoints that were running before.",
+              start)
+      .flag("--no-endpoints", without_endpoints,
+            "Start only storage and the control plane, which then does no work of its own, such as purges.");
+  add_command(line, "stop", "Stop all endpoints and daemons of the cluster.",
+              [] { return stop_cluster_and_unit(selected_stop_mode); })
+      .stop_mode()
+      .after_parsing([] { state::Cluster::ignores_invalid_edits = true; });
 }
 
 }  // namespace helium::cli

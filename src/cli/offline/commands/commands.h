@@ -1,75 +1,64 @@
-// The commands of `helium`, one function each. They print their output and return one-line errors. The files
-// arguments_*.cc translate command-line arguments into these calls. Every call blocks, and corresponds to one run of
-// the program.
+// The commands that need this machine's files, and the steps that they share. The functions block, print their output,
+// and return one-line errors.
 
 #pragma once
 
-#include <cstdint>
-#include <optional>
-#include <string>
-#include <vector>
-
-#include "common/base/result.h"
-#include "control/clients/branch_point.h"
-#include "control/core/endpoints/endpoint_start.h"
-#include "control/core/safekeeper_change.h"
-#include "common/state/config.h"
-#include "node/daemons/daemons.h"
+#include "cli/remote/admin_command.h"
+#include "common/state/table.h"
+#include "node/daemons/front.h"
+#include "control/clients/health_check.h"
 
 namespace helium::cli {
 
-struct InitOptions {
-  // It has the first pageserver, and no safekeeper. Further daemons use the next higher port numbers.
-  state::ClusterConfig config;
-  uint64_t pageserver_count = 1;
-  uint64_t safekeeper_count = 3;
-  uint16_t safekeeper_port = 5454;
-  uint16_t safekeeper_http_port = 7676;
-  std::string isolation;       // "none", "tenants", or empty for the default.
-  bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
-};
-Status init_cluster(InitOptions options);
+// Opens this machine's cluster before the action runs.
+Action prepare_action(const Command& command, std::function<Status(state::Cluster&)> action);
+
+void add_cluster_commands(CommandLine& line);
+void add_status_command(CommandLine& line);
+void add_front_commands(CommandLine& line);
+void add_postgres_commands(CommandLine& line);
+void add_transfer_commands(CommandLine& line);
+void add_backup_commands(CommandLine& line);
+void add_node_commands(CommandLine& line);
+void add_safekeeper_commands(CommandLine& line);
+void add_storage_commands(CommandLine& line);
+void add_connect_commands(CommandLine& line);
+void add_logs_command(CommandLine& line);
+void add_doctor_command(CommandLine& line);
+void add_service_commands(CommandLine& line);
+void add_completion_command(CommandLine& line);
+void add_auth_commands(CommandLine& line);
+
 // Starts the storage daemons and the control plane. If `with_endpoints` is set, also starts helium_node, the proxy, and
 // the endpoints that were running when the cluster stopped.
 Status start_cluster(bool with_endpoints);
-// Tells the user what to do after `helium start`.
-Status print_next_steps();
 Status stop_cluster(node::StopMode mode);
-Status cluster_status(bool as_json);
+// These functions implement `helium start` and `helium stop`. For the package's cluster on a machine with systemd, they
+// also start and stop the unit, so that the daemons belong to the service and not to the user's login session.
+Status start_cluster_and_unit(bool with_endpoints);
+Status stop_cluster_and_unit(node::StopMode mode);
+// Takes the result of a stop. If the cluster did stop, although not cleanly, prints a warning and succeeds.
+Status tolerate_unclean_stop(const Status& stopped);
 // Starts the control plane and the proxy, or only the one named by `only`.
 Status start_front(state::Cluster& cluster, std::string_view only = "");
-
-// These two functions exec another program, so they return only on failure.
-Status fsck_tenant(const std::string& tenant_id);
-Status dump_layers(std::vector<std::string> files, bool with_entries);
 // Starts an endpoint of this machine, and prints when each step of the start finished.
 Status start_endpoint_with_timing(const std::string& name, bool take_over, control::CacheStartOptions cache_options);
+// Removes what killed imports left: their temporary copies of the source cluster, and timelines that never got a branch
+// name. Prints errors instead of returning them. Takes the cluster lock.
+void clean_up_abandoned_imports(state::Cluster& cluster);
 
-// These three functions act on all pageservers if `id` is unset.
-Status start_pageserver(std::optional<uint64_t> id);
-Status stop_pageserver(std::optional<uint64_t> id, node::StopMode mode);
-Status pageserver_status(std::optional<uint64_t> id);
-Status list_pageservers(bool as_json);
-
+// Returns the daemon "control" or "proxy".
+node::Daemon front_daemon_named(const state::Cluster& cluster, const std::string& name);
+// Returns the daemons of this machine that a command's arguments select.
+using Daemons = std::vector<node::Daemon>;
+using SelectDaemons = std::function<Result<Daemons>(const state::Cluster&)>;
+Command add_daemon_stop(const Command& group, const std::string& description, const SelectDaemons& select);
+Command add_daemon_status(const Command& group, const std::string& description, const SelectDaemons& select);
 // Calls admin::update_started_storage() if the leader runs on this machine. Otherwise `helium start` or the controller
 // does that work.
 Status report_storage_start(const state::Cluster& cluster, std::optional<uint64_t> safekeeper);
 
-Status start_safekeeper(uint64_t id);
-Status stop_safekeeper(uint64_t id, node::StopMode mode);
-Status list_safekeepers(bool as_json);
-struct SafekeeperOptions {
-  uint64_t id = 1;
-  std::string tenant_id;  // The tenant, if `timeline` is a branch name. Empty for the default tenant.
-  std::string timeline;   // A timeline id or a branch name. Empty for all timelines.
-  bool as_json = false;
-};
-Status safekeeper_status(const SafekeeperOptions& options);
-// These two functions exec another program, so they return only on failure.
-Status dump_safekeeper(const SafekeeperOptions& options);
-Status verify_safekeeper(const SafekeeperOptions& options);
-Status start_broker();
-Status stop_broker(node::StopMode mode);
-Status broker_status();
+// Returns the health of each branch's storage. The list is empty if the whole cluster is stopped.
+std::vector<clients::BranchHealth> check_branches(const state::Cluster& cluster);
 
 }  // namespace helium::cli

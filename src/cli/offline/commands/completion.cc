@@ -3,7 +3,6 @@
 
 #include <sstream>
 
-#include "cli/arguments.h"
 #include "cli/projects/project_commands.h"
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
@@ -93,19 +92,18 @@ void print_completions(const CLI::App& app, const std::string& typed) {
 
 void add_completion_command(CommandLine& line) {
   static std::string shell, typed;
-  CLI::App* command =
-      add_action(line, line.app, "completion",
-                 "Print a shell completion script. For example, run 'source <(helium completion bash)'.", [&line] {
-                   if (typed.empty())
-                     print_line("{}", kCompletionScripts.at(shell));
-                   else
-                     print_completions(line.app, typed);
-                   return Status();
-                 });
-  command->add_option("shell", shell, "Shell to print the script for.")
-      ->required()
-      ->check(CLI::IsMember({"bash", "zsh", "fish"}));
-  command->add_option("--after", typed)->group("");
+  const auto print = [&line] {
+    if (typed.empty())
+      print_line("{}", kCompletionScripts.at(shell));
+    else
+      print_completions(line.app, typed);
+    return Status();
+  };
+  add_command(line, "completion",
+              "Print a shell completion script. For example, run 'source <(helium completion bash)'.", print)
+      .option("shell", shell, "Shell to print the script for.", kRequired)
+      .check(CLI::IsMember({"bash", "zsh", "fish"}))
+      .option("--after", typed, "", kHidden);
 }
 
 }  // namespace helium::cli

@@ -8,10 +8,8 @@
 #include <csignal>
 #include <sstream>
 
-#include "cli/arguments.h"
 #include "cli/offline/commands/backup.h"
 #include "cli/offline/psql_session.h"
-#include "cli/remote/admin_command.h"
 #include "common/base/output.h"
 #include "control/core/computes/endpoint_sockets.h"
 #include "common/state/endpoint.h"
@@ -86,21 +84,18 @@ Status exec_psql(admin::ConnectTarget target, std::vector<std::string> arguments
 void add_connect_commands(CommandLine& line) {
   static admin::ConnectTarget target;
   static std::string database = "postgres";
-  CLI::App* command = add_action(line, line.app, "psql",
-                                 "Run psql as cloud_admin on a branch. Creates and starts the branch's "
-                                 "endpoint if necessary.",
-                                 [&line] { return exec_psql(target, line.app.get_subcommand("psql")->remaining()); });
-  command->prefix_command()->footer("Full syntax: helium psql [--project NAME] [BRANCH or ENDPOINT] [psql options]");
-  add_project_option(command, target.tenant_id);
-
-  command = add_action(line, line.app, "connection-string",
-                       "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
-                       "the branch's endpoint if necessary.",
-                       [] { return HELIUM_CALL(ApiClient(), print_connection_string, target, database); });
-  not_empty(
-      command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
-  command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();
-  add_project_option(command, target.tenant_id);
+  const Command psql = add_command(
+      line, "psql", "Run psql as cloud_admin on a branch. Creates and starts the branch's endpoint if necessary.",
+      [&line] { return exec_psql(target, line["psql"].get()->remaining()); });
+  psql.project(target.tenant_id).get()->prefix_command();
+  psql.get()->footer("Full syntax: helium psql [--project NAME] [BRANCH or ENDPOINT] [psql options]");
+  add_command(line, "connection-string",
+              "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts the "
+              "branch's endpoint if necessary.",
+              [] { return HELIUM_CALL(ApiClient(), print_connection_string, target, database); })
+      .nonempty("branch", target.name, "Name of a branch or an endpoint. Default: the default branch.")
+      .option("-d,--database", database, "Name of the database.", kShowsDefault)
+      .project(target.tenant_id);
 }
 
 }  // namespace helium::cli

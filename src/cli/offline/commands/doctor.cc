@@ -2,12 +2,9 @@
 
 #include <sys/resource.h>
 
-#include "cli/arguments.h"
 #include "cli/offline/auth_probe.h"
 #include "cli/colour.h"
 #include "cli/offline/commands/backup.h"
-#include "cli/offline/nodes/local_node.h"
-#include "cli/offline/running_computes.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
@@ -38,6 +35,9 @@
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
 #include "cli/offline/commands/commands.h"
+#include <algorithm>
+#include "control/core/computes/assignments.h"
+#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {
@@ -52,6 +52,7 @@ struct Findings {
     ++problems;
     print_line("{}  {}", paint(Colour::kRed, "problem"), text);
   }
+  void add(bool is_problem, const std::string& text) { is_problem ? problem(text) : warning(text); }
   template <typename T>
   bool check(const Result<T>& result) {
     if (!result) problem(result.error().full_text());
@@ -84,10 +85,10 @@ void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
   const uint64_t free_bytes = fs::space(cluster.exists() ? cluster.dir() : ".", error).available;
   if (const uint64_t reserve = cluster.exists() ? node::disk_reserve_at(cluster, cluster.dir()) : 0;
       free_bytes < reserve)
-    findings.warning(fmt::format("only {} of disk space is free, which is less than the disk reserve of {}, so "
-                                 "temporary files and caches cannot grow. Free some space, or lower disk_reserve_bytes "
-                                 "in config.json.",
-                                 format_size(free_bytes), format_size(reserve)));
+    findings.warning(fmt::format(
+        "only {} of disk space is free, which is less than the disk reserve of {}, so "
+        "temporary files and caches cannot grow. Free some space, or lower disk_reserve_bytes in config.json.",
+        format_size(free_bytes), format_size(reserve)));
   else if (free_bytes < kLowFreeBytes)
     findings.warning(
         fmt::format("only {} of disk space is free. Commits wait when the disk is full.", format_size(free_bytes)));
@@ -130,8 +131,8 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
 
 void diagnose_auth(const state::Cluster& cluster, Findings& findings) {
   if (!cluster.config.auth)
-    return findings.warning("authentication is off, so every user of this machine has full access. Run 'helium auth "
-                            "enable'.");
+    return findings.warning(
+        "authentication is off, so every user of this machine has full access. Run 'helium auth enable'.");
   if (!cluster.config.runs_role(state::NodeRole::kControl)) {
     findings.ok("authentication is on");  // Only a control node has the keyring.
   } else if (const Result<auth::Keyring> keys = state::open_keys(cluster); findings.check(keys)) {
@@ -188,7 +189,7 @@ void diagnose_storage(const state::Cluster& cluster, Findings& findings) {
 }
 
 void diagnose_state_backup(const state::Cluster& cluster, Findings& findings) {
-  const nlohmann::json overview = state_backup_overview(cluster);
+  const json overview = state_backup_overview(cluster);
   if (findings.check(backup::check_restore_is_finished(cluster)) && overview.value("expiry_is_paused", false))
     findings.warning(kUnconfirmedRestore);
   if (!cluster.object_store()) return;
@@ -218,22 +219,17 @@ void diagnose_wal_backup(const state::Cluster& cluster, Findings& findings) {
 // Reports the storage problems of each branch. It reports nothing if the whole cluster is stopped, because
 // diagnose_daemon() already lists each stopped daemon.
 void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
-  const state::ClusterConfig& config = cluster.config;
-  const clients::StorageHealth storage = clients::check_storage_health(config);
-  if (storage.is_all_down() && !is_any_compute_running(cluster)) return;
+  const std::vector<clients::BranchHealth> branches = check_branches(cluster);
   bool is_healthy = true;
-  for (const clients::BranchHealth& branch : storage.branches) {
+  for (const clients::BranchHealth& branch : branches) {
     for (const clients::HealthFinding& finding : branch.health.findings) {
       is_healthy = false;
-      const std::string text = fmt::format("branch '{}' of project {}: {}", branch.branch_name,
-                                           clients::project_label(config, branch.id.tenant), finding.text);
-      if (finding.is_problem)
-        findings.problem(text);
-      else
-        findings.warning(text);
+      findings.add(finding.is_problem,
+                   fmt::format("branch '{}' of project {}: {}", branch.branch_name,
+                               clients::project_label(cluster.config, branch.id.tenant), finding.text));
     }
   }
-  if (is_healthy && !storage.branches.empty()) findings.ok("all copies of the WAL are available, and ingest keeps up");
+  if (is_healthy && !branches.empty()) findings.ok("all copies of the WAL are available, and ingest keeps up");
 }
 
 // Looks for signs that part of the cluster's state, such as control.db, was restored from an old backup and no longer
@@ -250,10 +246,10 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
       if (!control::was_used_after_deletion(cluster, tenant, timeline)) return;
-      findings.problem(fmt::format("control.db lists {} as deleted, but an endpoint was created on it later, so it is "
-                                   "not purged. Recover it through the API, or destroy its endpoints. See "
-                                   "docs/concepts/restored-state.md",
-                                   what));
+      findings.problem(fmt::format(
+          "control.db lists {} as deleted, but an endpoint was created on it later, so it is "
+          "not purged. Recover it through the API, or destroy its endpoints. See docs/concepts/restored-state.md",
+          what));
     };
     check_deletion(TimelineId(), "project " + to_string(tenant.id));
     for (const state::TimelineConfig& timeline : tenant.timelines)
@@ -285,9 +281,8 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
 
 void diagnose_endpoint(const state::Cluster& cluster, const state::Endpoint& endpoint, Findings& findings) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
-    return findings.problem(fmt::format("the branch of endpoint {0} no longer exists. Run 'helium endpoint stop {0} "
-                                        "--destroy'.",
-                                        endpoint.name));
+    return findings.problem(fmt::format(
+        "the branch of endpoint {0} no longer exists. Run 'helium endpoint stop {0} --destroy'.", endpoint.name));
   const state::ComputeState state = control::compute_state(cluster, endpoint);
   const std::string text =
       fmt::format("endpoint {} is {}", endpoint.name, control::describe_state(cluster, endpoint, state));
@@ -314,20 +309,27 @@ void diagnose_nodes(const state::Cluster& cluster, Findings& findings) {
   for (const controller::NodeSummary& each : overview.nodes) {
     if (each.health == "up") findings.ok(fmt::format("node '{}' is {}", each.config.name, each.describe_state()));
   }
-  for (const controller::NodeFinding& each : overview.findings) {
-    if (each.is_problem)
-      findings.problem(each.text);
-    else
-      findings.warning(each.text);
-  }
+  for (const controller::NodeFinding& each : overview.findings) findings.add(each.is_problem, each.text);
 }
 
-// Checks a node without the control role. The checks of the data run on the control node.
-void diagnose_storage_node(const state::Cluster& cluster, Findings& findings) {
+// The checks of the data run only on a control node.
+void diagnose_cluster(state::Cluster& cluster, Findings& findings) {
+  const bool is_control_node = cluster.config.runs_role(state::NodeRole::kControl);
+  diagnose_limits(cluster, findings);
+  // An older copy of control.db does not know all endpoints that exist.
+  if (is_control_node) findings.check(control::import_endpoint_directories(cluster));
   diagnose_auth(cluster, findings);
   for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
-  if (findings.check(open_store(*cluster.object_store()))) findings.ok("the object store is responding");
-  if (findings.check(check_contact_with_control(cluster))) findings.ok("the control plane gets this node's reports");
+  if (!is_control_node) {
+    if (findings.check(open_store(*cluster.object_store()))) findings.ok("the object store is responding");
+    if (findings.check(check_contact_with_control(cluster))) findings.ok("the control plane gets this node's reports");
+    return;
+  }
+  for (const auto diagnose : {diagnose_nodes, diagnose_storage, diagnose_wal_backup, diagnose_state_backup,
+                              diagnose_branches, diagnose_histories})
+    diagnose(cluster, findings);
+  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
+    diagnose_endpoint(cluster, endpoint, findings);
 }
 
 Status run_doctor() {
@@ -338,23 +340,7 @@ Status run_doctor() {
         fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.display_path()));
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
-  if (is_loaded) diagnose_limits(cluster, findings);
-  if (is_loaded && !cluster.config.runs_role(state::NodeRole::kControl)) {
-    diagnose_storage_node(cluster, findings);
-  } else if (is_loaded) {
-    // An older copy of control.db does not know all endpoints that exist.
-    findings.check(control::import_endpoint_directories(cluster));
-    diagnose_auth(cluster, findings);
-    for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
-    diagnose_nodes(cluster, findings);
-    diagnose_storage(cluster, findings);
-    diagnose_wal_backup(cluster, findings);
-    diagnose_state_backup(cluster, findings);
-    diagnose_branches(cluster, findings);
-    diagnose_histories(cluster, findings);
-    for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
-      diagnose_endpoint(cluster, endpoint, findings);
-  }
+  if (is_loaded) diagnose_cluster(cluster, findings);
   if (findings.problems == 0) return {};
   return fail(ErrorCode::kInvalid,
               fmt::format("found {} problem{}", findings.problems, findings.problems == 1 ? "" : "s"));
@@ -363,10 +349,10 @@ Status run_doctor() {
 }  // namespace
 
 void add_doctor_command(CommandLine& line) {
-  add_action(line, line.app, "doctor",
-             "Check the machine and the cluster for problems, and print how to fix them. "
-             "Exits with status 1 if it finds a problem.",
-             run_doctor);
+  add_command(line, "doctor",
+              "Check the machine and the cluster for problems, and print how to fix them. "
+              "Exits with status 1 if it finds a problem.",
+              run_doctor);
 }
 
 }  // namespace helium::cli

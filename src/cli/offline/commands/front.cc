@@ -1,9 +1,7 @@
-// Declares `helium status` and `api-key`, and implements `ca`, `control` and `proxy`.
+// Implements `helium ca`, `control` and `proxy`.
 
 #include <nlohmann/json.hpp>
 
-#include "cli/arguments.h"
-#include "cli/remote/admin_command.h"
 #include "cli/offline/settings/config_commands.h"
 #include "common/auth/certificates.h"
 #include "common/base/output.h"
@@ -18,45 +16,6 @@
 
 namespace helium::cli {
 namespace {
-
-void add_key_commands(CommandLine& line) {
-  static admin::KeyOptions key;
-  static bool as_json = false;
-  static std::string id;
-  CLI::App& group = *add_group(line.app, "api-key", "Manage keys for the HTTP API. See docs/guides/api.md.");
-  CLI::App* command =
-      add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
-                 AdminAction{[](const ApiClient& api) {
-                   if (!key.branches_of.empty() && key.project.empty()) key.project = selected_project(api);
-                   return HELIUM_CALL(api, create_key, key);
-                 }});
-  command->add_option("name", key.name, "Name of the key, for example its owner or purpose.")->required();
-  CLI::Option* read_only =
-      command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
-  not_empty(command->add_option("--project,--tenant-id", key.project,
-                                "Restrict the key to this project, given by ID or name. Default: all "
-                                "projects."));
-  not_empty(
-      command->add_option(
-          "--branches-of", key.branches_of,
-          "Create a restricted key, which can use only the expiring branches that it creates from this branch, and cannot merge. The branch is given by name or ID."))
-      ->excludes(read_only);
-  command->add_flag(
-      "--server-commands", key.runs_server_commands,
-      "Let the key also run the operator's commands, such as 'helium endpoint' and 'helium user'. That is as powerful as a login on the server.");
-  CLI::Option* duration = command->add_option("--expires-in", key.duration,
-                                              "Duration after which the key expires, for example 30d. Default: the "
-                                              "key never expires.");
-  CLI::Option* time =
-      command->add_option("--expires-at", key.time, "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
-  not_empty(duration);
-  not_empty(time->excludes(duration));
-  add_action(line, group, "list", "List all API keys.", HELIUM_ADMIN_ACTION(list_keys, as_json))
-      ->add_flag("--json", as_json, "Print the output as JSON.");
-  add_action(line, group, "revoke", "Revoke an API key.", HELIUM_ADMIN_ACTION(revoke_key, id))
-      ->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")
-      ->required();
-}
 
 Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
@@ -84,8 +43,7 @@ Status start_node_agent(const state::Cluster& cluster, bool starts_the_others) {
   return first_error;
 }
 
-Status print_ca() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status print_ca(state::Cluster& cluster) {
   {
     // Write a missing file from control.db first, so that no second CA is created.
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
@@ -100,37 +58,14 @@ Status print_ca() {
   return {};
 }
 
-void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
-  static node::StopMode mode = node::StopMode::kFast;
-  CLI::App& group = *add_group(line.app, name, description);
-  const std::string title = name == "control" ? "the control plane" : "the proxy";
-  const auto add = [&](const char* word, const std::string& help,
-                       Status (*action)(state::Cluster&, const node::Daemon&)) {
-    return add_action(line, group, word, help, [name, action]() -> Status {
-      HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-      const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
-      return action(cluster, *std::ranges::find(daemons, name, &node::Daemon::name));
-    });
-  };
-  add("start", "Start " + title + ".",
-      [](state::Cluster& cluster, const node::Daemon& daemon) { return start_front(cluster, daemon.name); });
-  add_stop_mode_option(
-      add("stop", "Stop " + title + ". Endpoints keep running.",
-          [](state::Cluster&, const node::Daemon& daemon) { return node::stop_daemons({daemon}, mode); }),
-      mode);
-  add("status", "Show whether " + title + " is running and responding.",
-      [](state::Cluster&, const node::Daemon& daemon) { return node::print_daemon_status(daemon); });
-  if (name == "control") {
-    static std::string file;
-    CLI::App* backup = add_action(line, group, "backup",
-                                  "Write a consistent copy of control.db to a file. The cluster may be "
-                                  "running.",
-                                  [] { return back_up_state(file); });
-    not_empty(backup->add_option("file", file, "Path of the backup file. It must not exist yet.")->required());
-    return;
-  }
-  add("restart", "Restart the proxy. Client sessions stay open, unless its address has changed.",
-      [](state::Cluster& cluster, const node::Daemon&) { return restart_proxy(cluster); });
+Command add_front_group(CommandLine& line, const char* name, const std::string& title, const char* purpose) {
+  const Command group = line.group(name, fmt::format("Manage {}, which {}.", title, purpose));
+  const auto select = [name](const state::Cluster& cluster) { return Daemons{front_daemon_named(cluster, name)}; };
+  add_command(group, "start", "Start " + title + ".",
+              [name](state::Cluster& cluster) { return start_front(cluster, name); });
+  add_daemon_stop(group, "Stop " + title + ". Endpoints keep running.", select);
+  add_daemon_status(group, "Show whether " + title + " is running and responding.", select);
+  return group;
 }
 
 }  // namespace
@@ -165,20 +100,24 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
   return started ? state::sync_state_files(cluster) : started;
 }
 
+node::Daemon front_daemon_named(const state::Cluster& cluster, const std::string& name) {
+  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+  return *std::ranges::find(daemons, name, &node::Daemon::name);
+}
+
 void add_front_commands(CommandLine& line) {
-  static bool as_json = false;
-  add_action(line, line.app, "status",
-             "Show an overview of the cluster: addresses, disk space, daemons, projects, "
-             "endpoints and problems.",
-             [] { return cluster_status(as_json); })
-      ->add_flag("--json", as_json, "Print the output as JSON.");
-  add_key_commands(line);
-  add_action(line, line.app, "ca",
-             "Print the certificate of the cluster's certificate authority, with which clients verify the proxy and "
-             "the API.",
-             print_ca);
-  add_front_daemon_commands(line, "control", "Manage the control plane, which serves the API and wakes endpoints.");
-  add_front_daemon_commands(line, "proxy", "Manage the proxy, which routes client connections to endpoints.");
+  static std::string file;
+  add_command(line, "ca",
+              "Print the certificate of the cluster's certificate authority, with which clients verify the proxy "
+              "and the API.",
+              print_ca);
+  const Command control = add_front_group(line, "control", "the control plane", "serves the API and wakes endpoints");
+  add_command(control, "backup", "Write a consistent copy of control.db to a file. The cluster may be running.", [] {
+    return back_up_state(file);
+  }).nonempty("file", file, "Path of the backup file. It must not exist yet.", kRequired);
+  const Command proxy = add_front_group(line, "proxy", "the proxy", "routes client connections to endpoints");
+  add_command(proxy, "restart", "Restart the proxy. Client sessions stay open, unless its address has changed.",
+              restart_proxy);
 }
 
 }  // namespace helium::cli

@@ -1,10 +1,10 @@
-// Implements `helium logs`.
+// Implements `helium logs`, and `helium endpoint start --timing`, which prints the lines that the agent and PostgreSQL
+// logged during the start, sorted by time.
 
 #include <poll.h>
 
 #include <ranges>
 
-#include "cli/arguments.h"
 #include "cli/colour.h"
 #include "cli/offline/log_reader.h"
 #include "common/base/daemon.h"
@@ -15,6 +15,9 @@
 #include "node/daemons/front.h"
 #include "control/core/computes/assignments.h"
 #include "cli/offline/commands/commands.h"
+#include "cli/remote/admin_command.h"
+#include "common/base/output.h"
+#include "common/base/timestamp.h"
 
 namespace helium::cli {
 namespace {
@@ -114,14 +117,41 @@ Status show_logs(const LogsOptions& options) {
 
 void add_logs_command(CommandLine& line) {
   static LogsOptions options;
-  CLI::App* command =
-      add_action(line, line.app, "logs", "Print the logs of daemons and endpoints, merged in time order.",
-                 [] { return show_logs(options); });
-  command->add_option("name", options.names,
-                      "Logs to print: a daemon (pageserver, safekeeper, safekeeper/2), an endpoint (main, "
-                      "main/postgres) or a branch. Default: all logs.");
-  command->add_option("-n,--lines", options.lines, "Number of most recent lines to print.")->capture_default_str();
-  command->add_flag("-f,--follow", options.follow, "Keep printing new lines as they are logged.");
+  add_command(line, "logs", "Print the logs of daemons and endpoints, merged in time order.",
+              [] { return show_logs(options); })
+      .option("name", options.names,
+              "Logs to print: a daemon (pageserver, safekeeper, safekeeper/2), an endpoint (main, main/postgres) "
+              "or a branch. Default: all logs.")
+      .option("-n,--lines", options.lines, "Number of most recent lines to print.", kShowsDefault)
+      .flag("-f,--follow", options.follow, "Keep printing new lines as they are logged.");
+}
+
+Status start_endpoint_with_timing(const std::string& name, bool take_over, control::CacheStartOptions cache_options) {
+  using namespace std::chrono;
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(control::load_endpoint(cluster, name));
+  const auto files = cluster.endpoint_files(name);
+  std::array<std::pair<const char*, LogReader>, 2> logs{
+      {{"agent", LogReader(files.log_file)}, {"postgres", LogReader(files.dir / "postgres.log")}}};
+  for (auto& [source, log] : logs) log.read();
+
+  const auto start_time = floor<milliseconds>(system_clock::now());
+  const Status started = HELIUM_CALL(ApiClient(), start_endpoint, name, take_over, cache_options);
+  const Timestamp end_time = floor<microseconds>(system_clock::now());
+  std::multimap<Timestamp, std::string> steps{{end_time, "helium    received the response"}};
+  for (auto& [source, log] : logs) {
+    for (const std::string& each : log.read()) {
+      const LogLine line = parse_log_line(each);
+      const Result<Timestamp> time = parse_timestamp(line.time + "Z");
+      // Skip a log line whose timestamp cannot be parsed or lies outside the period in which the endpoint was starting.
+      // A custom log_line_prefix or log_timezone can cause either.
+      if (!time || *time < start_time || *time > end_time) continue;
+      steps.emplace(*time, fmt::format("{:9}{}", source, line.text.substr(line.time.size())));
+    }
+  }
+  for (const auto& [time, step] : steps)
+    print_line("{:5} ms  {}", floor<milliseconds>(time - start_time).count(), step);
+  return started;
 }
 
 }  // namespace helium::cli

@@ -1,8 +1,6 @@
 // Implements `helium status`, a one-page overview of the cluster.
 #include "cli/offline/commands/backup.h"
 #include "cli/offline/commands/commands.h"
-#include "cli/offline/nodes/local_node.h"
-#include "cli/offline/running_computes.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
@@ -24,11 +22,12 @@
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "common/state/table.h"
+#include <algorithm>
+#include "control/core/computes/assignments.h"
+#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {
-
-using nlohmann::json;
 
 json daemon_overview(const node::Daemon& daemon) {
   const std::optional<pid_t> pid = node::find_daemon(daemon);
@@ -66,11 +65,10 @@ json endpoint_overview(const state::Cluster& cluster, const state::Endpoint& end
 json branch_findings(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   json findings = json::array();
-  const clients::StorageHealth storage = clients::check_storage_health(config);
-  if (storage.is_all_down() && !is_any_compute_running(cluster)) return findings;
+
   std::set<TimelineId> has_endpoints;
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
-  for (const clients::BranchHealth& branch : storage.branches) {
+  for (const clients::BranchHealth& branch : check_branches(cluster)) {
     const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
       findings.push_back({{"severity", is_problem ? "problem" : "warning"},
                           {"kind", kind},
@@ -152,17 +150,27 @@ void print_reconciler_problems(const json& reconcilers) {
   if (!rows.empty()) print_to(stdout, "\n{}", state::format_table({"RECONCILER", "LAST RUN", "PROBLEM"}, rows));
 }
 
-Result<json> overview(const state::Cluster& cluster) {
-  const state::ClusterConfig& config = cluster.config;
+// Returns what every node reports about itself.
+json machine_overview(const state::Cluster& cluster) {
   std::error_code ignored;
   const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
   json page{{"folder", cluster.dir().string()},
-            {"api", node::api_url(config)},
-            {"proxy", to_string(node::local_address(config.proxy.listen))},
-            {"domain", config.proxy.domain},
             {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
-  for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
   for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
+  return page;
+}
+
+std::string describe_disk(const json& disk) {
+  return fmt::format("{} free of {}", format_size(disk["free_bytes"]), format_size(disk["total_bytes"]));
+}
+
+Result<json> overview(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  json page = machine_overview(cluster);
+  page.update({{"api", node::api_url(config)},
+               {"proxy", to_string(node::local_address(config.proxy.listen))},
+               {"domain", config.proxy.domain}});
+  for (const char* list : {"projects", "endpoints", "operations"}) page[list] = json::array();
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
@@ -187,63 +195,42 @@ Result<json> overview(const state::Cluster& cluster) {
   return page;
 }
 
-void print_overview_table(const json& list, const std::vector<std::string>& header,
-                          const std::vector<std::string>& fields) {
-  std::vector<std::vector<std::string>> rows;
-  for (const json& item : list) {
-    std::vector<std::string>& row = rows.emplace_back();
-    for (const std::string& field : fields) {
-      const json& value = item.at(field);
-      if (value.is_number())
-        row.push_back(field.ends_with("_bytes") ? format_size(value.get<uint64_t>()) : value.dump());
-      else
-        row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
-    }
+void print_overview_table(const json& list, const std::vector<const char*>& titles,
+                          const std::vector<const char*>& fields) {
+  state::Columns columns;
+  for (size_t i = 0; i < titles.size(); ++i) {
+    const bool is_size = std::string_view(fields[i]).ends_with("_bytes");
+    columns.emplace_back(titles[i], fields[i], [is_size](const json& value) {
+      return is_size ? (value.is_number() ? format_size(value) : "-") : value == "" ? "-" : state::cell_text(value);
+    });
   }
-  if (!rows.empty()) print_to(stdout, "\n{}", state::format_table(header, rows));
+  if (!list.empty()) print_to(stdout, "\n{}", state::format_list(list, columns));
 }
 
 // Prints the status of a node without the control role, which knows only its own daemons.
-Status print_node_status(const state::Cluster& cluster, bool as_json) {
-  std::error_code ignored;
-  const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
+Status print_node_status(const state::Cluster& cluster) {
   const state::NodeConfig& own = *cluster.config.find_node(cluster.config.own_node);
   const std::string control = cluster.config.control_addresses().at(0).host;
   const Status contact = check_contact_with_control(cluster);
-  json page{{"folder", cluster.dir().string()},
-            {"node", own},
-            {"control", {{"host", control}, {"error", contact ? "" : contact.error().message}}},
-            {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
-  for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
-  if (as_json) {
-    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
-    return {};
-  }
-  print_line("cluster  {}\nnode     {}, in zone {}\ncontrol  {}: {}\ndisk     {} free of {}", cluster.dir().string(),
-             own.name, own.zone, control, contact ? "connected" : contact.error().message, format_size(disk.available),
-             format_size(disk.capacity));
+  json page = machine_overview(cluster);
+  page.update({{"node", own}, {"control", {{"host", control}, {"error", contact ? "" : contact.error().message}}}});
+  if (api_options().as_json) return state::print_json(page);
+  print_line("cluster  {}\nnode     {}, in zone {}\ncontrol  {}: {}\ndisk     {}", cluster.dir().string(), own.name,
+             own.zone, control, contact ? "connected" : contact.error().message, describe_disk(page["disk"]));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   return {};
 }
 
-}  // namespace
-
-Status cluster_status(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster, as_json);
+Status cluster_status(const state::Cluster& cluster) {
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster);
   HELIUM_ASSIGN(json page, overview(cluster));
   const controller::NodeOverview nodes = controller::fetch_node_overview(cluster.config);
   if (!nodes.nodes.empty()) page.update({{"nodes", admin::nodes_as_json(nodes)}, {"node_findings", json::array()}});
   for (const controller::NodeFinding& each : nodes.findings)
     page["node_findings"].push_back({{"severity", each.is_problem ? "problem" : "warning"}, {"message", each.text}});
-  if (as_json) {
-    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
-    return {};
-  }
-  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.dir().string(),
-             page.value("api", ""), page.value("proxy", ""), page.value("domain", ""),
-             format_size(clients::number_field(page["disk"], "free_bytes")),
-             format_size(clients::number_field(page["disk"], "total_bytes")));
+  if (api_options().as_json) return state::print_json(page);
+  print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {}", cluster.dir().string(),
+             page.value("api", ""), page.value("proxy", ""), page.value("domain", ""), describe_disk(page["disk"]));
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
   if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
@@ -259,6 +246,22 @@ Status cluster_status(bool as_json) {
   print_overview_table(page["findings"], {"SEVERITY", "PROJECT", "BRANCH", "WAL COPIES", "FINDING"},
                        {"severity", "project", "branch_name", "wal_copies", "message"});
   return {};
+}
+
+}  // namespace
+
+std::vector<clients::BranchHealth> check_branches(const state::Cluster& cluster) {
+  const clients::StorageHealth storage = clients::check_storage_health(cluster.config);
+  // If an endpoint runs, the cluster is not stopped, but has lost all of its storage.
+  if (storage.is_all_down() && control::running_among(cluster, control::local_endpoints(cluster)).empty()) return {};
+  return storage.branches;
+}
+
+void add_status_command(CommandLine& line) {
+  add_command(line, "status",
+              "Show an overview of the cluster: addresses, disk space, daemons, projects, endpoints and problems.",
+              cluster_status)
+      .json_flag(api_options().as_json);
 }
 
 }  // namespace helium::cli

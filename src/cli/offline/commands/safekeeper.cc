@@ -20,14 +20,15 @@
 namespace helium::cli {
 namespace {
 
-using nlohmann::json;
-using Rows = std::vector<std::vector<std::string>>;
+struct SafekeeperOptions {
+  uint64_t id = 1;
+  std::string tenant_id;  // The tenant, if `timeline` is a branch name. Empty for the default tenant.
+  std::string timeline;   // A timeline id or a branch name. Empty for all timelines.
+  bool as_json = false;
+};
 
-std::string field_text(const json& object, const char* name) {
-  const auto found = object.find(name);
-  if (found == object.end() || found->is_null()) return "-";
-  if (found->is_string()) return *found == "0/0" ? "-" : found->get<std::string>();
-  return found->dump();
+state::Column lsn_column(const char* title, const char* field) {
+  return {title, field, [](const json& lsn) { return lsn == "0/0" ? "-" : state::cell_text(lsn); }};
 }
 
 // Parses a timeline given as 32 hex digits or as the name of one of the tenant's branches.
@@ -41,103 +42,80 @@ Result<TimelineId> parse_timeline(state::ClusterConfig& config, const std::strin
 std::string branch_name(const state::ClusterConfig& config, const json& timeline) {
   const auto tenant = parse_tenant_id(field_text(timeline, "tenant_id"));
   const auto id = parse_timeline_id(field_text(timeline, "timeline_id"));
-  if (!tenant || !id) return "-";
-  const state::TenantConfig* owner = config.find_tenant(*tenant);
-  const state::TimelineConfig* found = owner == nullptr ? nullptr : owner->find_timeline(*id);
+  const state::TimelineConfig* found = tenant && id ? config.find_timeline({*tenant, *id}) : nullptr;
   return found == nullptr ? "-" : found->branch_name;
 }
 
-std::string_view name_of(state::SafekeeperRole role) {
-  switch (role) {
-    case state::SafekeeperRole::kActive: return "active";
-    case state::SafekeeperRole::kSpare: return "spare";
-    case state::SafekeeperRole::kRetired: return "retired";
-  }
-  return "-";
-}
-
-// The state of one safekeeper's process, and the timelines that it reports.
-struct SafekeeperState {
-  std::string status;  // "running", "stopped", or "silent" (running but not responding).
-  std::optional<pid_t> pid;
-  json timelines = json::array();
-};
-
-SafekeeperState query_safekeeper(const state::Cluster& cluster, uint64_t id) {
-  SafekeeperState state;
-  const state::SafekeeperConfig& safekeeper = *cluster.config.find_safekeeper(id);
+// Returns the output of `safekeeper status --json`. The status "silent" means running but not responding.
+json query_safekeeper(const state::Cluster& cluster, const state::SafekeeperConfig& safekeeper) {
+  json found{{"id", safekeeper.id},
+             {"role", enum_name(safekeeper.role)},
+             {"status", "stopped"},
+             {"pid", nullptr},
+             {"address", to_string(cluster.config.direct_address(safekeeper).pg())},
+             {"http_address", to_string(cluster.config.direct_address(safekeeper).http())},
+             {"timelines", json::array()}};
   const bool is_remote = safekeeper.node != cluster.config.own_node;
-  if (is_remote && safekeeper.role == state::SafekeeperRole::kRetired) return {"stopped", std::nullopt};
-  state.pid = process::running_pid(cluster.safekeeper_files(id).pid_file);
-  const Result<json> response = clients::get_json_from_safekeeper(cluster.config, id, "/v1/timeline");
-  if (response) state.timelines = *response;
-  if (!state.timelines.is_array()) state.timelines = json::array();
-  state.status = response ? "running" : state.pid || is_remote ? "silent" : "stopped";
-  return state;
+  if (is_remote && safekeeper.role == state::SafekeeperRole::kRetired) return found;
+  const std::optional<pid_t> pid = process::running_pid(cluster.safekeeper_files(safekeeper.id).pid_file);
+  if (pid) found["pid"] = *pid;
+  const Result<json> response = clients::get_json_from_safekeeper(cluster.config, safekeeper.id, "/v1/timeline");
+  if (response && response->is_array()) found["timelines"] = *response;
+  found["status"] = response ? "running" : pid || is_remote ? "silent" : "stopped";
+  return found;
 }
 
-Rows timeline_rows(const state::ClusterConfig& config, const json& timelines) {
-  Rows rows;
-  for (const json& t : timelines) {
-    rows.push_back({field_text(t, "timeline_id"), branch_name(config, t), field_text(t, "state"),
-                    field_text(t, "generation"), field_text(t, "term"), field_text(t, "log_term"),
-                    field_text(t, "flush_lsn"), field_text(t, "commit_lsn"), field_text(t, "backup_lsn"),
-                    field_text(t, "local_start_lsn")});
-  }
-  return rows;
-}
-
-std::string last_contact_text(const json& peer) {
-  const auto found = peer.find("heard_ms_ago");
-  if (found == peer.end() || !found->is_number()) return "-";
-  return fmt::format("{:.1f} s ago", found->get<double>() / 1000);
+std::string last_contact_text(const json& millis) {
+  return millis.is_number() ? fmt::format("{:.1f} s ago", millis.get<double>() / 1000) : "-";
 }
 
 void print_timelines(const state::ClusterConfig& config, const json& timelines) {
-  Rows peers, readers;
-  for (const json& t : timelines) {
-    const std::string id = field_text(t, "timeline_id");
-    for (const json& peer : t.value("peers", json::array())) {
-      peers.push_back({id, field_text(peer, "id"), field_text(peer, "log_term"), field_text(peer, "flush_lsn"),
-                       field_text(peer, "commit_lsn"), last_contact_text(peer)});
+  const state::Column id{"TIMELINE", "timeline_id"}, log_term{"LOG TERM", "log_term"};
+  const state::Column flush = lsn_column("FLUSH LSN", "flush_lsn"), commit = lsn_column("COMMIT LSN", "commit_lsn");
+  const state::Column branch{"BRANCH", [&](const json& each) { return branch_name(config, each); }};
+  const state::Column status{"STATE", "state"}, generation{"GENERATION", "generation"}, term{"TERM", "term"};
+  print_to(stdout, "\n{}",
+           state::format_list(timelines,
+                              {id, branch, status, generation, term, log_term, flush, commit,
+                               lsn_column("BACKUP LSN", "backup_lsn"), lsn_column("LOCAL FROM", "local_start_lsn")}));
+  const auto print_nested = [&](const char* field, const state::Columns& columns) {
+    json list;
+    for (const json& timeline : timelines) {
+      for (const json& each : timeline.value(field, json::array()))
+        list.emplace_back(each)["timeline_id"] = timeline.at("timeline_id");
     }
-    for (const json& reader : t.value("readers", json::array())) {
-      readers.push_back({id, field_text(reader, "name"), field_text(reader, "kind"), field_text(reader, "sent_lsn"),
-                         field_text(reader, "received_lsn"), field_text(reader, "flush_lsn"),
-                         field_text(reader, "apply_lsn")});
-    }
-  }
-  print_to(stdout, "{}",
-           state::format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
-                                "COMMIT LSN", "BACKUP LSN", "LOCAL FROM"},
-                               timeline_rows(config, timelines)));
-  if (!peers.empty()) {
-    print_to(stdout, "\n{}",
-             state::format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
-  }
-  if (!readers.empty()) {
-    print_to(stdout, "\n{}",
-             state::format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
-  }
-  for (const json& t : timelines) {
-    if (t.contains("reason")) print_line("\n{}: {}", field_text(t, "timeline_id"), field_text(t, "reason"));
+    if (!list.empty()) print_to(stdout, "\n{}", state::format_list(list, columns));
+  };
+  print_nested("peers", {id, {"PEER", "id"}, log_term, flush, commit, {"HEARD", "heard_ms_ago", last_contact_text}});
+  print_nested("readers", {id,
+                           {"READER", "name"},
+                           {"KIND", "kind"},
+                           lsn_column("SENT", "sent_lsn"),
+                           lsn_column("RECEIVED", "received_lsn"),
+                           lsn_column("FLUSHED", "flush_lsn"),
+                           lsn_column("APPLIED", "apply_lsn")});
+  for (const json& each : timelines) {
+    if (each.contains("reason")) print_line("\n{}: {}", id.text_of(each), state::cell_text(each["reason"]));
   }
 }
 
-json to_json(const state::Cluster& cluster, const state::SafekeeperConfig& safekeeper, const SafekeeperState& state) {
-  return {{"id", safekeeper.id},
-          {"role", name_of(safekeeper.role)},
-          {"status", state.status},
-          {"pid", state.pid ? json(*state.pid) : json(nullptr)},
-          {"address", to_string(cluster.config.direct_address(safekeeper).pg())},
-          {"http_address", to_string(cluster.config.direct_address(safekeeper).http())},
-          {"timelines", state.timelines}};
+Status list_safekeepers(const state::Cluster& cluster) {
+  json list = json::array();
+  for (const state::SafekeeperConfig& each : cluster.config.safekeepers)
+    list.push_back(query_safekeeper(cluster, each));
+  const auto timelines = [](const json& each) {
+    return each["status"] == "running" ? std::to_string(each["timelines"].size()) : "-";
+  };
+  const state::Columns columns{
+      {"ID", "id"},   {"ROLE", "role"},         {"ADDRESS", "address"}, {"HTTP", "http_address"},
+      {"PID", "pid"}, {"TIMELINES", timelines}, {"STATUS", "status"}};
+  return state::print_list(list, api_options().as_json, columns);
 }
 
 // Execs `safekeeper COMMAND` on the safekeeper's data directory. Returns only on failure.
 Status inspect_files(const char* command, const SafekeeperOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN([[maybe_unused]] const node::Daemon daemon, node::safekeeper_daemon(cluster, options.id));
+  HELIUM_TRY(node::safekeeper_daemon(cluster, options.id));
   std::vector<std::string> arguments{command, "--datadir", cluster.safekeeper_files(options.id).dir.string()};
   if (!options.timeline.empty()) {
     HELIUM_ASSIGN(const TimelineId timeline, parse_timeline(cluster.config, options.tenant_id, options.timeline));
@@ -146,8 +124,6 @@ Status inspect_files(const char* command, const SafekeeperOptions& options) {
   if (options.as_json) arguments.emplace_back("--json");
   return state::exec_sibling_program("safekeeper", std::move(arguments));
 }
-
-}  // namespace
 
 Status start_safekeeper(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
@@ -164,31 +140,6 @@ Status start_safekeeper(uint64_t id) {
   return report_storage_start(cluster, id);
 }
 
-Status stop_safekeeper(uint64_t id, node::StopMode mode) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
-  return node::stop_daemons({daemon}, mode);
-}
-
-Status list_safekeepers(bool as_json) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  Rows rows;
-  json list = json::array();
-  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
-    const SafekeeperState state = query_safekeeper(cluster, safekeeper.id);
-    list.push_back(to_json(cluster, safekeeper, state));
-    rows.push_back({std::to_string(safekeeper.id), field_text(list.back(), "role"), field_text(list.back(), "address"),
-                    field_text(list.back(), "http_address"), state.pid ? std::to_string(*state.pid) : "-",
-                    state.status == "running" ? std::to_string(state.timelines.size()) : "-", state.status});
-  }
-  if (as_json) {
-    print_line("{}", list.dump(2));
-  } else {
-    print_to(stdout, "{}", state::format_table({"ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"}, rows));
-  }
-  return {};
-}
-
 Status safekeeper_status(const SafekeeperOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const Result<node::Daemon> daemon = node::safekeeper_daemon(cluster, options.id);  // It fails for another node's.
@@ -198,31 +149,70 @@ Status safekeeper_status(const SafekeeperOptions& options) {
     HELIUM_ASSIGN(only, parse_timeline(cluster.config, options.tenant_id, options.timeline));
   }
   if (!options.as_json && daemon) HELIUM_TRY(node::print_daemon_status(*daemon));
-  SafekeeperState state = query_safekeeper(cluster, options.id);
+  json found = query_safekeeper(cluster, *cluster.config.find_safekeeper(options.id));
   if (!options.as_json && !daemon) {
-    if (state.status != "running") return fail(Error(daemon.error()).context("no response"));
+    if (found["status"] != "running") return fail(Error(daemon.error()).context("no response"));
     print_line("{}", daemon.error().message);
   }
-  json timelines = json::array();
-  for (json& timeline : state.timelines) {
-    if (!only || field_text(timeline, "timeline_id") == to_string(*only)) timelines.push_back(std::move(timeline));
-  }
-  state.timelines = std::move(timelines);
-  if (only && state.timelines.empty() && state.status == "running") {
+  json::array_t& timelines = found["timelines"].get_ref<json::array_t&>();
+  if (only) std::erase_if(timelines, [&](const json& each) { return each.at("timeline_id") != to_string(*only); });
+  if (only && timelines.empty() && found["status"] == "running") {
     return fail(ErrorCode::kNotFound,
                 fmt::format("safekeeper {} does not have timeline {}", options.id, to_string(*only)),
                 fmt::format("Run 'helium admin safekeeper status {}' to list its timelines.", options.id));
   }
-  if (options.as_json) {
-    print_line("{}", to_json(cluster, *cluster.config.find_safekeeper(options.id), state).dump(2));
-  } else if (!state.timelines.empty()) {
-    print_to(stdout, "\n");
-    print_timelines(cluster.config, state.timelines);
-  }
+  if (options.as_json) return state::print_json(found);
+  if (!timelines.empty()) print_timelines(cluster.config, timelines);
   return {};
 }
 
-Status dump_safekeeper(const SafekeeperOptions& options) { return inspect_files("dump", options); }
-Status verify_safekeeper(const SafekeeperOptions& options) { return inspect_files("verify", options); }
+}  // namespace
+
+void add_safekeeper_commands(CommandLine& line) {
+  static SafekeeperOptions options;
+  const Command group = line["admin"].group("safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
+  const auto select = [](const state::Cluster& cluster) -> Result<Daemons> {
+    HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, options.id));
+    return Daemons{daemon};
+  };
+  const auto add_inspection = [&](const char* name, const char* description, const Action& action, int traits = 0) {
+    add_command(group, name, description, action)
+        .project(options.tenant_id)
+        .json_flag(options.as_json)
+        .option("--timeline", options.timeline, "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.",
+                traits);
+  };
+  add_command(group, "start", "Start a safekeeper.", [] { return start_safekeeper(options.id); });
+  add_daemon_stop(group, "Stop a safekeeper. Commits continue as long as a majority of the safekeepers is running.",
+                  select);
+  add_command(group, "list", "List all safekeepers.", list_safekeepers).json_flag(api_options().as_json);
+  add_inspection("status", "Show whether a safekeeper is running, and the WAL positions of its timelines.",
+                 [] { return safekeeper_status(options); });
+  add_inspection(
+      "dump",
+      "Describe the control file and WAL segments of one timeline on a safekeeper. The safekeeper may be "
+      "running.",
+      [] { return inspect_files("dump", options); }, kRequired);
+  add_inspection("verify",
+                 "Read all WAL on a safekeeper, and report the first invalid record of each timeline. The safekeeper "
+                 "may be running.",
+                 [] { return inspect_files("verify", options); });
+  for (const char* name : {"start", "stop", "status", "dump", "verify"})
+    group[name].option("id", options.id, "ID of the safekeeper.", kShowsDefault);
+
+  static std::optional<uint16_t> pg_port, http_port;
+  static uint64_t old_id = 0, new_id = 0;
+  static bool aborts = false;
+  add_command(group, "add", "Create and start a spare safekeeper, for use with 'helium admin safekeeper replace'.",
+              HELIUM_ADMIN_ACTION(add_safekeeper, pg_port, http_port))
+      .option("--pg-port", pg_port, "WAL service port of the new safekeeper. Default: a free port.")
+      .option("--http-port", http_port, "HTTP port of the new safekeeper. Default: a free port.");
+  add_command(group, "replace", "Replace a safekeeper with another one while commits continue.",
+              HELIUM_ADMIN_ACTION(replace_safekeeper, old_id, new_id, aborts))
+      .option("old", old_id, "ID of the safekeeper to replace. It does not need to be running.", kRequired)
+      .option("new", new_id, "ID of the replacement. If no safekeeper has this ID, one is created and started.",
+              kRequired)
+      .flag("--abort", aborts, "Undo an unfinished replacement.");
+}
 
 }  // namespace helium::cli

@@ -4,8 +4,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/arguments.h"
-#include "cli/offline/commands/systemd.h"
 #include "common/base/daemon.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
@@ -14,6 +12,11 @@
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "cli/offline/commands/commands.h"
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <cstddef>
+#include <cstdlib>
+#include "common/state/error_codes.h"
 
 namespace helium::cli {
 namespace {
@@ -53,9 +56,26 @@ Status supervise(const state::Cluster& cluster) {
   return stop_cluster(node::StopMode::kFast);
 }
 
+// Tells systemd that a service of Type=notify has started. Source: sd_notify(3), systemd 252.
+Status notify_ready(const std::string& socket_name) {
+  if (socket_name.empty()) return {};
+  sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+  const size_t length = socket_name.copy(address.sun_path, sizeof address.sun_path);
+  if (address.sun_path[0] == '@') address.sun_path[0] = '\0';  // The name is in the abstract namespace.
+  const Fd socket(::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  constexpr std::string_view kMessage = "READY=1";
+  if (::sendto(socket.get(), kMessage.data(), kMessage.size(), 0, reinterpret_cast<const sockaddr*>(&address),
+               static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + length)) < 0)
+    return fail_errno("notify systemd", errno);
+  return {};
+}
+
 Status run_service(bool is_already_started) {
   block_stop_signals();
-  const ReadyNotification ready;
+  // PostgreSQL would send its own notifications there, so remove the variable before any thread or process starts.
+  const char* const variable = std::getenv("NOTIFY_SOCKET");
+  const std::string notify_socket = variable == nullptr ? "" : variable;
+  ::unsetenv("NOTIFY_SOCKET");
   state::Cluster::ignores_invalid_edits = is_already_started;
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (is_already_started) return supervise(cluster);
@@ -67,7 +87,7 @@ Status run_service(bool is_already_started) {
   if (!started && !std::ranges::all_of(node::storage_daemons(cluster), is_running_or_optional)) return started;
   print_line("Helium runs");
   if (!started) print_progress("warning: {}", started.error().full_text());
-  HELIUM_TRY(ready.send());
+  HELIUM_TRY(notify_ready(notify_socket));
   return supervise(cluster);
 }
 
@@ -149,26 +169,54 @@ Status install_service(const std::string& name, const std::string& chosen_dir) {
   return {};
 }
 
+// The test for a running systemd is that of sd_booted(3).
+bool has_packaged_unit(const state::Cluster& cluster) {
+  return cluster.dir() == state::packaged_cluster_dir() && ::access("/run/systemd/system", F_OK) == 0;
+}
+
+// Runs "systemctl VERB helium.service". A failure is only a warning, because the cluster also works without the unit.
+void control_unit(const std::string& verb) {
+  const Result<process::ProgramResult> result = process::run_program({"/bin/systemctl", verb, "helium.service"}, "");
+  if (!result || result->status != 0)
+    print_progress("warning: could not {} helium.service. Run 'journalctl -u helium' to see why.", verb);
+}
+
 }  // namespace
 
 void add_service_commands(CommandLine& line) {
   static std::string name = "helium", dir;
-  CLI::App& group = *add_group(line.app, "service", "Run the cluster under systemd or in a container.");
-  CLI::App* install = add_action(line, group, "install",
-                                 "Write a systemd unit file for the cluster: a system unit if run as "
-                                 "root, and a user unit otherwise.",
-                                 [] { return install_service(name, dir); });
-  install->add_option("--name", name, "Name of the unit, without '.service'.")->capture_default_str();
-  install->add_option("--dir", dir,
-                      "Directory for the unit file. Default: /etc/systemd/system for root, and "
-                      "~/.config/systemd/user for other users.");
   static bool is_already_started = false;
-  add_action(line, group, "run",
-             "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
-             "it on SIGTERM.",
-             [] { return run_service(is_already_started); })
-      ->add_flag("--already-started", is_already_started)
-      ->group("");
+  const Command group = line.group("service", "Run the cluster under systemd or in a container.");
+  add_command(group, "install",
+              "Write a systemd unit file for the cluster: a system unit if run as root, and a user unit otherwise.",
+              [] { return install_service(name, dir); })
+      .option("--name", name, "Name of the unit, without '.service'.", kShowsDefault)
+      .option("--dir", dir,
+              "Directory for the unit file. Default: /etc/systemd/system for root, and ~/.config/systemd/user for "
+              "other users.");
+  add_command(group, "run",
+              "Run the cluster in the foreground: start it, restart daemons that crash, and stop it on SIGTERM.",
+              [] { return run_service(is_already_started); })
+      .flag("--already-started", is_already_started, "", kHidden);
+}
+
+Status start_cluster_and_unit(bool with_endpoints) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::locate());
+  if (with_endpoints && has_packaged_unit(cluster) && cluster.exists()) {
+    print_line("Starting helium.service.");
+    control_unit("start");
+  }
+  // This reports the state of each daemon, and starts those that were stopped while the unit was active.
+  return start_cluster(with_endpoints);
+}
+
+Status stop_cluster_and_unit(node::StopMode mode) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::locate());
+  // The cluster is stopped first, because the unit knows no stop mode and prints nothing here.
+  const Status stopped = stop_cluster(mode);
+  const bool is_down = stopped || stopped.error().code == kUncleanStop;
+  if (is_down && has_packaged_unit(cluster)) control_unit("stop");
+  return stopped;
 }
 
 }  // namespace helium::cli

@@ -1,7 +1,7 @@
+// Implements `helium timeline import` and `export`. The program helium_transfer processes the files.
+//
 // An import may take hours, so it does not hold the cluster lock, and it is recorded in control.db only at the end.
 // Until then, its only record is the cluster's directory imports/TENANT-TIMELINE, which the command keeps locked.
-
-#include "cli/offline/commands/transfer.h"
 
 #include <fcntl.h>
 #include <sys/wait.h>
@@ -23,19 +23,32 @@
 #include "common/state/notice.h"
 #include "common/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"
-#include "cli/remote/admin_command.h"
 #include "control/store/endpoint_records.h"
-#include "cli/arguments.h"
+#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {
 
 namespace fs = std::filesystem;
 using clients::ImportDir;
-using nlohmann::json;
 
 constexpr const char* kTransferProgram = "helium_transfer";
 constexpr auto kImportPoll = std::chrono::milliseconds(50);
+
+struct ImportOptions {
+  std::string tenant_id;
+  std::string branch_name = "imported";
+  // The source of the import: `from` is the path of a data directory or base backup, and `from_server` is the
+  // connection string of a running server. Exactly one of them is set.
+  std::string from, from_server;
+};
+
+struct ExportOptions {
+  std::string tenant_id;
+  std::string branch_name = "main";
+  clients::PointInTime moment;
+  std::string to;
+};
 
 std::atomic<bool> import_interrupted{false};
 
@@ -106,19 +119,6 @@ void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
                  to_string(dir.id.timeline), removed.error().full_text());
 }
 
-}  // namespace
-
-void clean_up_abandoned_imports(state::Cluster& cluster) {
-  std::vector<ImportDir> abandoned;
-  std::error_code error;
-  for (fs::directory_iterator it(clients::imports_dir(cluster), error), end; !error && it != end; it.increment(error)) {
-    const Result<state::ClusterLock> lock = cluster.take_lock();
-    if (!lock) return;
-    if (Result<ImportDir> dir = clients::lock_import(it->path())) abandoned.push_back(std::move(*dir));
-  }
-  for (const ImportDir& dir : abandoned) clean_up_import(cluster, dir);
-}
-
 Status import_timeline(const ImportOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(check_is_leader(cluster, "timeline import"));
@@ -136,6 +136,7 @@ Status import_timeline(const ImportOptions& options) {
   return done;
 }
 
+// Execs helium_transfer, so it returns only on failure.
 Status export_timeline(const ExportOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(check_is_leader(cluster, "timeline export"));
@@ -152,37 +153,43 @@ Status export_timeline(const ExportOptions& options) {
        to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 
-void add_transfer_commands(CommandLine& line) {
-  CLI::App& timeline = *line.app.get_subcommand("timeline");
-  static ImportOptions import_options;
-  CLI::App* command = add_command(timeline, "import",
-                                  "Import an existing PostgreSQL cluster as a new branch. See "
-                                  "docs/guides/import-export.md.");
-  CLI::Option* from = command->add_option("--from", import_options.from,
-                                          "Path of the source: the data directory of a stopped server, or a base "
-                                          "backup (its directory or its base.tar).");
-  not_empty(command->add_option("--from-server", import_options.from_server,
-                                "Connection string of a running server to import: 'host=HOST port=PORT "
-                                "user=USER', or a URI."))
-      ->excludes(not_empty(from));
-  command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")
-      ->capture_default_str();
-  add_project_option(command, import_options.tenant_id);
-  command->callback([&line] {
-    if (import_options.from.empty() && import_options.from_server.empty())
-      throw CLI::RequiredError("--from or --from-server");
-    line.action = [] { return import_timeline(import_options); };
-  });
+}  // namespace
 
-  static ExportOptions export_options;
-  command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
-  not_empty(command->add_option("--to", export_options.to, "Directory to write to. It must be empty or not exist yet."))
-      ->required();
-  not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))
-      ->capture_default_str();
-  add_point_in_time_options(command, "--lsn", export_options.moment);
-  add_project_option(command, export_options.tenant_id);
-  command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
+void clean_up_abandoned_imports(state::Cluster& cluster) {
+  std::vector<ImportDir> abandoned;
+  std::error_code error;
+  for (fs::directory_iterator it(clients::imports_dir(cluster), error), end; !error && it != end; it.increment(error)) {
+    const Result<state::ClusterLock> lock = cluster.take_lock();
+    if (!lock) return;
+    if (Result<ImportDir> dir = clients::lock_import(it->path())) abandoned.push_back(std::move(*dir));
+  }
+  for (const ImportDir& dir : abandoned) clean_up_import(cluster, dir);
+}
+
+void add_transfer_commands(CommandLine& line) {
+  static ImportOptions in;
+  static ExportOptions out;
+  const Command group = line["timeline"];
+  add_command(group, "import",
+              "Import an existing PostgreSQL cluster as a new branch. See docs/guides/import-export.md.",
+              [] { return import_timeline(in); })
+      .nonempty("--from", in.from,
+                "Path of the source: the data directory of a stopped server, or a base backup (its directory or its "
+                "base.tar).")
+      .nonempty("--from-server", in.from_server,
+                "Connection string of a running server to import: 'host=HOST port=PORT user=USER', or a URI.")
+      .excludes("--from")
+      .option("--branch-name,--branch", in.branch_name, "Name of the new branch.", kShowsDefault)
+      .project(in.tenant_id)
+      .after_parsing([] {
+        if (in.from.empty() && in.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
+      });
+  add_command(group, "export", "Export a branch as a data directory for plain PostgreSQL.",
+              [] { return export_timeline(out); })
+      .nonempty("--to", out.to, "Directory to write to. It must be empty or not exist yet.", kRequired)
+      .nonempty("--branch-name,--branch", out.branch_name, "Name of the branch to export.", kShowsDefault)
+      .point_in_time(out.moment)
+      .project(out.tenant_id);
 }
 
 }  // namespace helium::cli

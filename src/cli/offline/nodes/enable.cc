@@ -7,7 +7,6 @@
 #include <cstring>
 
 #include "cli/offline/commands/commands.h"
-#include "cli/offline/commands/systemd.h"
 #include "cli/offline/nodes/node_commands.h"
 #include "common/auth/node_identity.h"
 #include "common/base/output.h"
@@ -19,7 +18,19 @@
 #include "common/state/error_codes.h"
 #include "common/state/release.h"
 #include "node/daemons/daemons.h"
-#include "cli/remote/admin_command.h"
+#include <fmt/format.h>
+#include <algorithm>
+#include <filesystem>
+#include <optional>
+#include <string>
+#include "cli/prompt.h"
+#include "cli/offline/settings/config_commands.h"
+#include "common/base/ids.h"
+#include "control/store/etcd/external.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/etcd/state_log.h"
+#include "control/election/etcd_member.h"
+#include "control/election/etcd_trust.h"
 
 namespace helium::cli {
 namespace {
@@ -36,9 +47,7 @@ Result<std::vector<state::Endpoint>> become_first_node(state::Cluster& cluster, 
   std::vector<state::Endpoint> running = control::running_among(cluster, control::load_endpoints(cluster));
 
   print_line("Stopping the cluster, so that its daemons can move to {}.", first.host);
-  const Status stopped = stop_cluster_and_unit(node::StopMode::kFast);
-  if (!stopped && stopped.error().code != kUncleanStop) return fail(stopped.error());
-  if (!stopped) print_progress("warning: {}", stopped.error().full_text());
+  HELIUM_TRY(tolerate_unclean_stop(stop_cluster_and_unit(node::StopMode::kFast)));
   print_line("Creating the key of node '{}'.", first.name);
   HELIUM_ASSIGN(auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));
   identity.id = id;
@@ -51,7 +60,30 @@ Result<std::vector<state::Endpoint>> become_first_node(state::Cluster& cluster, 
   return running;
 }
 
+// Completes the options, and checks that they can be used.
+Result<state::etcd::ExternalEtcd> check_etcd_options(const state::Cluster& cluster, state::etcd::ExternalEtcd etcd) {
+  if (node::has_etcd_member(cluster))
+    return fail(ErrorCode::kInvalid, "this cluster already runs etcd itself, and cannot move to another etcd cluster",
+                "Omit --etcd.");
+  for (std::string* file : {&etcd.ca_file, &etcd.cert_file, &etcd.key_file}) {
+    if (!file->empty()) *file = std::filesystem::absolute(*file).lexically_normal();
+  }
+  const bool has_state = state::etcd::is_replica(cluster.dir());
+  HELIUM_ASSIGN(const auto stored, state::etcd::read_external_etcd(cluster.dir()));
+  // The random part keeps clusters apart, including a restored cluster and its original.
+  if (!etcd.prefix.ends_with('/')) etcd.prefix += '/';
+  etcd.prefix = has_state && stored ? stored->prefix : fmt::format("{}{:016x}/", etcd.prefix, random_u64());
+  HELIUM_TRY(state::etcd::check_external_etcd(etcd, has_state));
+  return etcd;
+}
+
 }  // namespace
+
+std::string default_node_name() {
+  char machine[256] = {};
+  ::gethostname(machine, sizeof(machine) - 1);
+  return std::string(machine, std::strcspn(machine, "."));
+}
 
 std::string local_address_of(const Fd& socket) {
   sockaddr_storage address{};
@@ -63,11 +95,9 @@ std::string local_address_of(const Fd& socket) {
 }
 
 Result<node::JoinRequest> describe_this_machine(const NodeOptions& options) {
-  char machine[256] = {};
-  ::gethostname(machine, sizeof(machine) - 1);
   node::JoinRequest request{.version = state::own_release().name, .name = options.name, .host = options.address};
   request.cluster_version = state::own_release().cluster_version;
-  if (request.name.empty()) request.name = std::string(machine, std::strcspn(machine, "."));
+  if (request.name.empty()) request.name = default_node_name();
   request.zone = options.zone.empty() ? request.name : options.zone;
   request.port = options.port;
   for (const std::string& label : options.labels) {
@@ -88,8 +118,11 @@ Result<node::JoinRequest> describe_this_machine(const NodeOptions& options) {
   return request;
 }
 
-Status enable_nodes(const NodeOptions& options) {
+Status enable_nodes(const NodeOptions& options, state::etcd::ExternalEtcd etcd) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  if (!etcd.urls.empty()) {
+    HELIUM_ASSIGN(etcd, check_etcd_options(cluster, etcd));
+  }
   HELIUM_ASSIGN(const node::JoinRequest machine, describe_this_machine(options));
   std::vector<state::Endpoint> were_running;
   if (!cluster.config.has_network() || cluster.config.host != machine.host) {
@@ -107,6 +140,10 @@ Status enable_nodes(const NodeOptions& options) {
   HELIUM_TRY(HELIUM_CALL(ApiClient(), start_endpoints, names));
   print_line("This machine is now node '{}'. To add another, run 'helium node token'.",
              cluster.config.find_node(cluster.config.own_node)->name);
+  if (etcd.urls.empty()) return {};
+  HELIUM_TRY(
+      election::install_etcd_member(cluster, {{state::etcd::kExternalFile, state::etcd::encode_external(etcd)}}));
+  print_line("With several control nodes, the state is in the existing etcd cluster, under '{}'.", etcd.prefix);
   return {};
 }
 

@@ -6,8 +6,6 @@
 #include <thread>
 
 #include "cli/offline/commands/commands.h"
-#include "cli/offline/commands/systemd.h"
-#include "cli/offline/nodes/local_node.h"
 #include "cli/offline/nodes/node_commands.h"
 #include "common/auth/node_identity.h"
 #include "common/base/failpoint.h"

@@ -4,6 +4,8 @@
 
 #include "control/store/cluster.h"
 #include "node/daemons/node_messages.h"
+#include "control/store/etcd/external.h"
+#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 
@@ -13,13 +15,16 @@ struct NodeOptions {
   uint16_t port = state::kDefaultNodePort;
   std::vector<std::string> labels;  // Each is NAME=VALUE.
 };
+// Returns this machine's host name without its domain.
+std::string default_node_name();
 // Returns the IP address of the socket's own end.
 std::string local_address_of(const Fd& socket);
 // Fills in the defaults, and checks that the address belongs to this machine. Fails with kInvalid.
 Result<node::JoinRequest> describe_this_machine(const NodeOptions& options);
 
 // Makes this machine the first node. It restarts the cluster, and can be repeated after an interruption.
-Status enable_nodes(const NodeOptions& options);
+// If `etcd` has URLs, it checks that etcd cluster first, and stores its options last.
+Status enable_nodes(const NodeOptions& options, state::etcd::ExternalEtcd etcd);
 
 struct JoinOptions {
   NodeOptions node;
@@ -42,5 +47,13 @@ Status wait_until_node_is_ready(const std::string& timeout);
 // Renews a key now, and waits until the old one is no longer accepted. An empty name means this machine, which may be
 // any node.
 Status renew_node_key(const std::string& name);
+
+// Fails with advice if this machine is a node without the control role. `command` is for the message.
+Status check_has_control_role(const state::ClusterConfig& config, const std::string& command);
+// The same for the command that `app` has parsed, unless that command concerns only this machine.
+Status check_command_runs_here(const CLI::App& app);
+
+// Returns an error unless this node's latest report has reached the control plane.
+Status check_contact_with_control(const state::Cluster& cluster);
 
 }  // namespace helium::cli

@@ -11,7 +11,6 @@
 #include <utility>
 #include <vector>
 
-#include "cli/offline/nodes/local_node.h"
 #include "cli/offline/nodes/node_commands.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 
-#include "cli/arguments.h"
 #include "cli/offline/postgres/download.h"
 #include "common/base/output.h"
 #include "common/base/pg_version.h"
@@ -106,13 +105,10 @@ json describe_builds(const state::Cluster& cluster) {
   return list;
 }
 
-Status list_builds(bool as_json) {
+Status list_builds() {
   HELIUM_ASSIGN(const state::Cluster cluster, open_cluster_if_any());
   const json builds = describe_builds(cluster);
-  if (as_json) {
-    print_line("{}", builds.dump(2, ' ', false, json::error_handler_t::replace));
-    return {};
-  }
+  if (api_options().as_json) return state::print_json(builds);
   std::vector<std::vector<std::string>> rows;
   for (const json& build : builds) {
     const std::string release = build["release"];
@@ -124,9 +120,8 @@ Status list_builds(bool as_json) {
                     fmt::format("{}", fmt::join(build["extensions"].get<std::vector<std::string>>(), ", ")),
                     build["source"].get<std::string>(), build["bin_dir"].get<std::string>()});
   }
-  print_to(
-      stdout, "{}",
-      state::format_table({"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
+  HELIUM_TRY(
+      print_rows(builds, {"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
   if (rows.empty()) print_line("No PostgreSQL server is installed. Run 'helium postgres install 18'.");
   return {};
 }
@@ -242,25 +237,21 @@ Status use_build(int pg_version, const std::string& dir) {
 
 void add_postgres_commands(CommandLine& line) {
   static int pg_version = 0;
-  static bool as_json = false;
   static std::string dir;
-  CLI::App* group = add_group(line.app, "postgres", "List, install and remove PostgreSQL versions.");
+  const Command group = line.group("postgres", "List, install and remove PostgreSQL versions.");
   const auto add = [&](const char* name, const char* description, const Action& action) {
-    CLI::App* command = add_action(line, *group, name, description, action);
-    command->add_option("version", pg_version, "Major version of PostgreSQL, for example 17.")->required();
-    return command;
+    return add_command(group, name, description, action)
+        .option("version", pg_version, "Major version of PostgreSQL, for example 17.", kRequired);
   };
-  add_action(line, *group, "list", "List the installed PostgreSQL builds and the projects that use them.", [] {
-    return list_builds(as_json);
-  })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_command(group, "list", "List the installed PostgreSQL builds and the projects that use them.", list_builds)
+      .json_flag(api_options().as_json);
   add("install", "Download a PostgreSQL version from conda-forge, with pgvector and PostGIS. Requires micromamba.",
       [] { return install_build(pg_version); });
   add("remove", "Remove a downloaded PostgreSQL version that no project uses.",
       [] { return remove_build(pg_version); });
-  CLI::App* use = add("use", "Switch all projects of a major version to another build of that version.",
-                      [] { return use_build(pg_version, dir); });
-  not_empty(use->add_option("directory", dir, "Directory of the build, as shown by 'helium postgres list'."))
-      ->required();
+  add("use", "Switch all projects of a major version to another build of that version.", [] {
+    return use_build(pg_version, dir);
+  }).nonempty("directory", dir, "Directory of the build, as shown by 'helium postgres list'.", kRequired);
 }
 
 }  // namespace helium::cli

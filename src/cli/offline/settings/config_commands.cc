@@ -3,9 +3,6 @@
 #include <set>
 #include <sstream>
 
-#include "cli/offline/commands/systemd.h"
-#include "cli/offline/nodes/local_node.h"
-#include "cli/remote/admin_command.h"
 #include "cli/remote/api_command.h"
 #include "common/base/output.h"
 #include "common/http/tls.h"
@@ -26,6 +23,8 @@
 #include "node/endpoints/local_limits.h"
 #include "control/store/etcd/replica.h"
 #include "cli/offline/local_server.h"
+#include "cli/offline/nodes/node_commands.h"
+#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {
@@ -33,11 +32,6 @@ namespace {
 using admin::Assignments;
 using state::Effect;
 using state::Setting;
-
-node::Daemon front_daemon_named(const state::Cluster& cluster, const std::string& name) {
-  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
-  return *std::ranges::find(daemons, name, &node::Daemon::name);
-}
 
 // Returns those of a daemon's options that say where it listens, with their values.
 std::vector<std::string> listen_options(const std::vector<std::string>& arguments) {
@@ -243,6 +237,15 @@ Status restart_daemons() {
   return node::find_daemon(front_daemon_named(cluster, "proxy")) ? restart_proxy(cluster) : Status();
 }
 
+Result<Assignments> default_assignments(const std::vector<std::string>& names) {
+  Assignments assignments;
+  for (const std::string& name : names) {
+    HELIUM_ASSIGN(const Setting* setting, admin::find_setting(name));
+    assignments.emplace_back(setting, setting->get(state::ClusterConfig()));
+  }
+  return assignments;
+}
+
 }  // namespace
 
 Status check_new_certificate(const state::ProxyConfig& proxy) {
@@ -299,47 +302,37 @@ Status restart_proxy(state::Cluster& cluster) {
 }
 
 void add_config_commands(CommandLine& line) {
-  static node::StopMode mode = node::StopMode::kFast;
-  static bool keeps_endpoints = false;
-  CLI::App* restart = add_action(line, line.app, "restart", "Stop the cluster and start it again. All sessions end.",
-                                 [] { return keeps_endpoints ? restart_daemons() : restart_cluster(mode); });
-  add_stop_mode_option(restart, mode);
-  restart
-      ->add_flag("--keep-endpoints", keeps_endpoints,
-                 "Restart only the running daemons, one at a time. Endpoints and their sessions keep running. Use this "
-                 "after an upgrade of Helium.")
-      ->excludes("--mode");
-
+  static bool keeps_endpoints = false, has_no_restart = false;
   static std::string name;
   static std::vector<std::string> words;
-  static bool has_no_restart = false;
-  CLI::App& group =
-      *add_group(line.app, "config", "Show and change the cluster's settings. See docs/reference/configuration.md.");
-  CLI::App* command =
-      add_action(line, group, "get", "Show one setting or all of them.", [] { return print_settings(name); });
-  not_empty(command->add_option("name", name, "Name of the setting. Default: all settings."));
-  command->add_flag("--json", api_options().as_json, "Print the output as JSON.");
-  const auto add_arguments = [](CLI::App* each, const char* argument, const char* description) {
-    each->add_option(argument, words, description)->required();
-    each->add_flag("--no-restart", has_no_restart, "Only store the change, and do not restart the API or the proxy.");
+  add_command(line, "restart", "Stop the cluster and start it again. All sessions end.",
+              [] { return keeps_endpoints ? restart_daemons() : restart_cluster(selected_stop_mode); })
+      .stop_mode()
+      .flag("--keep-endpoints", keeps_endpoints,
+            "Restart only the running daemons, one at a time. Endpoints and their sessions keep running. Use "
+            "this after an upgrade of Helium.")
+      .excludes("--mode");
+
+  const Command group =
+      line.group("config", "Show and change the cluster's settings. See docs/reference/configuration.md.");
+  add_command(group, "get", "Show one setting or all of them.", [] { return print_settings(name); })
+      .nonempty("name", name, "Name of the setting. Default: all settings.")
+      .json_flag(api_options().as_json);
+  const auto add = [&](const char* word, const char* description, auto parse) {
+    const Command command = add_command(group, word, description, [parse]() -> Status {
+      HELIUM_ASSIGN(const Assignments assignments, parse(words));
+      return change_settings(assignments, !has_no_restart);
+    });
+    return command.flag("--no-restart", has_no_restart,
+                        "Only store the change, and do not restart the API or the proxy.");
   };
-  command = add_action(line, group, "set",
-                       "Check and change settings. Restarts the API or the proxy if necessary, and "
-                       "says if another restart is needed.",
-                       []() -> Status {
-                         HELIUM_ASSIGN(const Assignments assignments, admin::parse_assignments(words));
-                         return change_settings(assignments, !has_no_restart);
-                       });
-  add_arguments(command, "settings", "One or more settings, each as 'NAME VALUE' or 'NAME=VALUE'.");
-  command = add_action(line, group, "unset", "Return settings to their defaults.", []() -> Status {
-    Assignments assignments;
-    for (const std::string& word : words) {
-      HELIUM_ASSIGN(const Setting* setting, admin::find_setting(word));
-      assignments.emplace_back(setting, setting->get(state::ClusterConfig()));
-    }
-    return change_settings(assignments, !has_no_restart);
-  });
-  add_arguments(command, "names", "Names of the settings.");
+  add("set",
+      "Check and change settings. Restarts the API or the proxy if necessary, and says if another restart "
+      "is needed.",
+      admin::parse_assignments)
+      .option("settings", words, "One or more settings, each as 'NAME VALUE' or 'NAME=VALUE'.", kRequired);
+  add("unset", "Return settings to their defaults.", default_assignments)
+      .option("names", words, "Names of the settings.", kRequired);
 }
 
 }  // namespace helium::cli

@@ -10,8 +10,6 @@ void add_config_commands(CommandLine& line);
 // Restarts the proxy with the stored settings, or starts it. Sessions stay open unless its address has changed.
 Status restart_proxy(state::Cluster& cluster);
 
-void add_isolate_command(CommandLine& line);
-
 // Adds an option for each setting. `config` has the defaults, gets the values, and must outlive the command.
 void add_setting_options(CLI::App& command, state::ClusterConfig& config);
 // Returns kInvalid if this machine cannot listen there.
