@@ -349,6 +349,7 @@ def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluste
     cluster.expect_log("could not start a daemon.*keyring")
     (cluster.repo / "keys" / "keyring").write_text("damaged")
     assert "auth enable" in cluster.expect_error("storage_broker", "start")
-    cluster.helium("auth", "enable", "--no-pgpass")
+    cluster.helium("auth", "enable")
+    assert cluster.helium("config", "get", "pgpass") == "false\n"
     with psycopg.connect(main.dsn(), password="my own") as session:
         assert session.execute("SELECT x FROM t").fetchall() == [(42,)]

@@ -48,7 +48,7 @@ Status enable_auth(bool no_pgpass) {
                   "Run the command again.");
     HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
       config.auth = true;
-      config.pgpass = !no_pgpass;
+      if (no_pgpass) config.pgpass = false;
       return state::create_keys(cluster);
     }));
   }
