@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "common/state/project_settings.h"
+
 namespace helium::state {
 
 using UnixMillis = int64_t;  // Milliseconds since the Unix epoch. 0 means "never" or "not set".
@@ -31,8 +33,7 @@ struct Project {
   bool is_purging = false;     // True once the project can no longer be recovered.
   std::string default_branch;  // The id of the default branch.
   bool stores_passwords = true;
-  // A JSON object with the project's API fields "settings" and "default_endpoint_settings", or an empty string.
-  std::string settings;
+  ProjectSettings settings{};
   friend bool operator==(const Project&, const Project&) = default;
 };
 

@@ -146,7 +146,7 @@ Status move_project(state::Cluster& cluster, const PeopleOptions& options) {
     HELIUM_ASSIGN(const people::Organization target, people::find_organization(cluster, options.organization));
     HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(config, options.project));
     organizations = {people::organization_of(tenant->project), target.id};
-    people::set_organization(config.find_tenant(tenant->id)->project, target.id);
+    config.find_tenant(tenant->id)->project.settings.org_id = target.id;
     return {};
   }));
   HELIUM_TRY(audit_command(cluster, "org move-project", {{"project", options.project}, {"to", options.organization}},

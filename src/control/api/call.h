@@ -77,6 +77,10 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
                                                std::optional<TimelineId> replaced = std::nullopt);
 // Plans a snapshot of the branch that the path names. Call it within submit().
 state::TimelineConfig& plan_snapshot(Call& call, control::Operation& operation, const BranchSource& source);
+// Applies the fields of `input`, which is the request's `project`, to `tenant`. Call it within submit().
+void change_project(Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input);
+// Returns a primary without a branch that has the project's default options.
+state::Endpoint default_endpoint(const Call& call, const state::TenantConfig& tenant, std::string name);
 // Plans a new endpoint. Options missing from `input` use the project's defaults. Call it within submit().
 void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
                    const Input& input);

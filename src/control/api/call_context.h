@@ -63,7 +63,4 @@ struct Route {
 };
 using Routes = std::vector<Route>;
 
-// Returns Project::settings as parsed JSON.
-json stored_settings(const state::Project& project);
-
 }  // namespace helium::api

@@ -10,6 +10,8 @@ namespace helium::api {
 
 using nlohmann::json;
 
+inline constexpr int64_t kJsonIntegerMax = int64_t{1} << 53;  // A JSON client may round larger integers.
+
 // Rejects the request. `code` must be a public code (error_codes.h). The API's caller reads `message` and `hint`, so
 // they must not quote an error of a lower layer.
 [[noreturn]] inline void reject_request(ErrorCode code, std::string message, std::string hint = "") {

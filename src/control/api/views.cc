@@ -66,6 +66,18 @@ void log_password_reveal(Call& call, const std::string& role) {
   (void)people::append_audit_entry(call.cluster, entry);
 }
 
+// Returns the project's settings with their effective values, and without what the caller must not see.
+state::ProjectSettings visible_settings(const Call& call, const state::TenantConfig& tenant) {
+  state::ProjectSettings settings = tenant.project.settings;
+  const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
+  settings.enable_logical_replication = effective.logical_replication;
+  settings.superuser = effective.superuser;
+  if (call.cluster.config.isolation.enabled) settings.egress = effective.egress;
+  if (!is_authorized(call, Permission::kServerCommand))
+    std::erase_if(settings.pg_settings, [](const auto& each) { return !is_api_setting(each.first); });
+  return settings;
+}
+
 json resources_view(const state::Endpoint& endpoint, const control::UnitMeter::Sample& sample) {
   const limits::GroupUsage& usage = sample.group.usage;
   const wire::ComputeUnits units{endpoint.api_settings.min_units, endpoint.api_settings.max_units};
@@ -83,9 +95,8 @@ json resources_view(const state::Endpoint& endpoint, const control::UnitMeter::S
 json project_view(const Call& call, const state::TenantConfig& tenant) {
   const state::Project& project = tenant.project;
   const auto [month_begin, month_end] = control::period_containing(control::Period::kMonth, state::unix_millis());
-  json view = stored_settings(project);
-  const int64_t size_limit = view.value(json::json_pointer("/settings/quota/logical_size_bytes"), int64_t{0});
-  show_postgres_settings(call, tenant, view["settings"]);
+  json view = state::project_settings_json(visible_settings(call, tenant));
+  const int64_t size_limit = project.settings.quota.value_or(state::ProjectQuota()).logical_size_bytes.value_or(0);
   view.update({{"id", to_string(tenant.id)},
                {"name", project.name.empty() ? to_string(tenant.id) : project.name},
                {"platform_id", "helium"},
@@ -284,18 +295,6 @@ json connection_view(const Call& call, const state::Endpoint& endpoint, const st
             {"host", host},
             {"pooler_host", pooler_host},
             {"port", proxy.listen.port}}}};
-}
-
-void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings) {
-  const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
-  settings["enable_logical_replication"] = effective.logical_replication;
-  settings["superuser"] = effective.superuser;
-  if (call.cluster.config.isolation.enabled) settings["egress"] = effective.egress;
-  json visible = json::object();
-  for (const auto& [name, value] : settings["pg_settings"].items()) {
-    if (is_api_setting(name) || is_authorized(call, Permission::kServerCommand)) visible[name] = value;
-  }
-  settings["pg_settings"] = std::move(visible);
 }
 
 }  // namespace helium::api

@@ -37,8 +37,4 @@ Result<std::string> reveal_stored_password(Call& call, const std::string& name, 
 json connection_view(const Call& call, const state::Endpoint& endpoint, const std::string& role,
                      const std::string& password, const std::string& database, bool pooled = false);
 
-// Adds the effective values to `settings`, which is a copy of the stored ones, and removes what the caller must not
-// see.
-void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings);
-
 }  // namespace helium::api

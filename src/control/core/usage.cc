@@ -68,28 +68,28 @@ Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now) {
   return cluster.state().remove_below(kUsageKind, "keep_until", now);
 }
 
-bool has_quota(const state::TenantConfig& tenant) { return tenant.project.settings.contains("\"quota\""); }
+bool has_quota(const state::TenantConfig& tenant) { return tenant.project.settings.quota.has_value(); }
 
 Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint) {
   const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   if (tenant == nullptr || !has_quota(*tenant)) return {};
-  const nlohmann::json quota = parse_json(tenant->project.settings)["settings"]["quota"];
-  if (quota.empty()) return {};
-  const auto check = [&](const char* name, double used) -> Status {
-    const uint64_t limit = clients::number_field(quota, name);
+  const state::ProjectQuota quota = *tenant->project.settings.quota;
+  const auto check = [](const char* name, std::optional<int64_t> setting, double used) -> Status {
+    const int64_t limit = setting.value_or(0);
     if (limit == 0 || used < static_cast<double>(limit)) return {};
     return fail(kNotAllowed, fmt::format("the project has reached its {} quota of {}", name, limit),
                 "Raise the quota in the project's settings.");
   };
   HELIUM_ASSIGN(const UsageByBranch month, load_usage(cluster, tenant->id, Period::kMonth, state::unix_millis()));
-  HELIUM_TRY(check("active_time_seconds", total_usage(month).active_seconds));
-  HELIUM_TRY(check("compute_time_seconds", total_usage(month).compute_seconds));
-  if (clients::number_field(quota, "logical_size_bytes") == 0 || !endpoint.is_primary()) return {};
+  HELIUM_TRY(check("active_time_seconds", quota.active_time_seconds, total_usage(month).active_seconds));
+  HELIUM_TRY(check("compute_time_seconds", quota.compute_time_seconds, total_usage(month).compute_seconds));
+  if (quota.logical_size_bytes.value_or(0) == 0 || !endpoint.is_primary()) return {};
   HELIUM_ASSIGN(
       const auto size,
       clients::call_pageserver(cluster.config, "GET", clients::timeline_path({tenant->id, endpoint.timeline}) + "/size",
                                nullptr, std::chrono::seconds(5)));
-  return check("logical_size_bytes", static_cast<double>(clients::number_field(size, "logical_bytes")));
+  return check("logical_size_bytes", quota.logical_size_bytes,
+               static_cast<double>(clients::number_field(size, "logical_bytes")));
 }
 
 }  // namespace helium::control

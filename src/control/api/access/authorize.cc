@@ -83,10 +83,9 @@ const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const
 }
 
 // Applies the rule that the proxy gets in a route (control/core/endpoints/routes.cc).
-bool is_address_allowed(json rule, bool is_protected, const std::string& peer) {
-  if (rule["ips"].empty() || (rule["protected_branches_only"] == true && !is_protected)) return true;
+bool is_address_allowed(const std::vector<std::string>& allowed_ips, const std::string& peer) {
   const Result<wire::IpRange> address = wire::parse_ip_range(peer);
-  return address && wire::Route{.allowed_ips = rule["ips"].get<std::vector<std::string>>()}.allows(address->first);
+  return allowed_ips.empty() || (address && wire::Route{.allowed_ips = allowed_ips}.allows(address->first));
 }
 
 // Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
@@ -140,9 +139,9 @@ AccessFacts collect_facts(const CallContext& call, Permission permission, const 
   if (tenant == nullptr || target.timeline == nullptr) return facts;
   const state::TimelineConfig* const origin = protected_origin(*tenant, target);
   if (origin != nullptr) facts.protected_branch = origin->branch_name;
-  json settings = stored_settings(tenant->project)["settings"];
-  facts.allows_copies = settings[kCopySetting] != false;
-  facts.is_address_allowed = is_address_allowed(settings["allowed_ips"], origin != nullptr, call.request.peer);
+  const state::ProjectSettings& settings = tenant->project.settings;
+  facts.allows_copies = settings.project_keys_copy_protected_branches.value_or(true);
+  facts.is_address_allowed = is_address_allowed(settings.allowed_ips_of_branch(origin != nullptr), call.request.peer);
   return facts;
 }
 
@@ -186,8 +185,7 @@ bool is_authorized(const CallContext& call, Permission permission, const AccessT
 
 std::optional<people::Role> role_in_project(const CallContext& call, const state::TenantConfig& tenant) {
   if (!call.key.project.empty() && call.key.project != to_string(tenant.id)) return std::nullopt;
-  // Finding the organization takes time, and a key of the cluster has the same role in each.
-  return role_in(call.key, call.caller, call.key.belongs_to_cluster ? "" : people::organization_of(tenant.project));
+  return role_in(call.key, call.caller, people::organization_of(tenant.project));
 }
 
 std::vector<people::Organization> visible_organizations(const CallContext& call) {

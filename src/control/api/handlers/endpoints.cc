@@ -190,6 +190,16 @@ void read_endpoint_options(const Input& input, const Input& pg_settings, state::
   }
 }
 
+state::Endpoint default_endpoint(const Call& call, const state::TenantConfig& tenant, std::string name) {
+  const state::EndpointDefaults defaults = tenant.project.settings.default_endpoint_settings.value_or(
+      state::EndpointDefaults{.min_units = control::default_min_units(call.cluster.config)});
+  state::Endpoint endpoint{.name = std::move(name), .tenant = tenant.id, .settings = defaults.pg_settings};
+  endpoint.api_settings = {.suspend_timeout_seconds = defaults.suspend_timeout_seconds,
+                           .min_units = defaults.min_units,
+                           .max_units = std::max(defaults.min_units, defaults.max_units)};
+  return endpoint;
+}
+
 void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
                    const Input& input) {
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
@@ -199,15 +209,10 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
     reject_request(kObjectConflict, "a read_write endpoint already exists on this branch");
   check_restricted_endpoints(call, operation, timeline);
 
-  state::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
-                           .tenant = operation.tenant,
-                           .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
-                           .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
-  endpoint.api_settings.min_units = control::default_min_units(call.cluster.config);
+  state::Endpoint endpoint = default_endpoint(call, call.project(), state::readable_id("ep", hex(random_id_bytes())));
+  endpoint.mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby;
+  endpoint.api_settings.created_at = operation.created_at;
   endpoint.set_branch(timeline);
-  const json stored = stored_settings(call.project().project);
-  const Input defaults = Input(&stored, "")["default_endpoint_settings"];
-  read_endpoint_options(defaults, defaults["pg_settings"], endpoint);
   read_endpoint_fields(call, input, endpoint);
   operation.holds.insert(operation.endpoint_id = endpoint.name);
   operation.steps.push_back(control::put_endpoint_step(endpoint));

@@ -5,7 +5,6 @@
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
 #include "control/api/handlers/locales.h"
-#include "control/api/handlers/project_settings.h"
 #include "control/api/views.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/storage_api.h"
@@ -19,69 +18,6 @@
 
 namespace helium::api {
 namespace {
-
-constexpr int64_t kJsonIntegerMax = int64_t{1} << 53;
-
-std::string read_network(const Input& input) {
-  const std::string text = input.required().text();
-  if (!wire::parse_ip_range(text))
-    input.reject("must be an IP address, a subnet such as 10.0.0.0/8, or a range such as 10.0.0.1-10.0.0.9");
-  return text;
-}
-
-// Rejects unsupported settings instead of ignoring them, because they would promise a protection that does not exist.
-void read_project_settings(const Input& input, json& settings) {
-  for (const char* name : {"block_public_connections", "block_vpc_connections", "hipaa", "audit_log_level"})
-    input[name].reject_if_set();
-  for (const char* name : {"written_data_bytes", "data_transfer_bytes"}) input["quota"][name].reject_if_set();
-  input["preload_libraries"]["enabled_libraries"].reject_if_set();
-  for (const char* name : {"active_time_seconds", "compute_time_seconds", "logical_size_bytes"}) {
-    if (const Input limit = input["quota"][name]) settings["quota"][name] = limit.integer(0, kJsonIntegerMax, 0);
-  }
-  if (const Input copies = input[kCopySetting]) settings[kCopySetting] = copies.flag();
-  if (const Input access = input["point_in_time_access"])
-    settings["point_in_time_access"] = access.one_of({"database_owners", "all_roles"});
-  json& allowed =
-      settings.emplace("allowed_ips", json{{"ips", json::array()}, {"protected_branches_only", false}}).first.value();
-  if (const Input only = input["allowed_ips"]["protected_branches_only"])
-    allowed["protected_branches_only"] = only.flag();
-  if (const Input ips = input["allowed_ips"]["ips"]) {
-    allowed["ips"].clear();
-    for (const Input& each : ips.items(200)) allowed["ips"].push_back(read_network(each));
-  }
-}
-
-void change_project(Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input) {
-  state::Project& project = tenant.project;
-  if (input["name"]) or_throw(control::make_public(state::check_label("project", project.name = input["name"].text())));
-  json stored = stored_settings(project);
-  read_project_settings(input["settings"], stored["settings"]);
-  json& defaults = stored["default_endpoint_settings"];
-  state::Endpoint sample{.name = "sample", .tenant = tenant.id, .api_settings = {.suspend_timeout_seconds = 0}};
-  sample.api_settings.min_units = control::default_min_units(call.cluster.config);
-  const Input old_defaults(&defaults, ""), new_defaults = input["default_endpoint_settings"];
-  read_endpoint_options(old_defaults, old_defaults["pg_settings"], sample);
-  const state::ApiSettings size_before = sample.api_settings;
-  read_endpoint_options(new_defaults, new_defaults["pg_settings"], sample);
-  or_throw(control::check_size_is_allowed(call.cluster.config, size_before, sample.api_settings));
-  if (new_defaults) or_throw(control::check_settings_fit_size(call.cluster.config, sample));
-  sample.set_branch(control::default_branch(tenant));
-  if (new_defaults["pg_settings"]) check_settings(call, sample);
-  defaults = {{"pg_settings", sample.settings},
-              {"autoscaling_limit_min_cu", sample.api_settings.min_units},
-              {"autoscaling_limit_max_cu", sample.api_settings.max_units},
-              {"suspend_timeout_seconds", sample.api_settings.suspend_timeout_seconds}};
-  if (const Input retention = input["history_retention_seconds"]) {
-    const int64_t seconds = retention.integer(0, INT32_MAX, 0);
-    stored["history_retention_seconds"] = seconds;
-    operation.holds.insert("history");
-    operation.steps.push_back(
-        {.kind = control::StepKind::kConfigure, .input = json_text({{"pitr_interval_seconds", seconds}})});
-  }
-  project.settings = json_text(stored);
-  change_postgres_settings(call, tenant, operation, input["settings"]);
-  project.updated_at = operation.created_at;
-}
 
 // Returns the project's JSON, including its history retention period. The period is read from the pageserver, because
 // CLI commands change it there directly. If the pageserver is unreachable, the value last set through the API is used.
@@ -160,7 +96,7 @@ void create_project(Call& call) {
         state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
     tenant.project = {.name = state::readable_id("project", operation.id),
                       .stores_passwords = input["store_passwords"].flag(true)};
-    people::set_organization(tenant.project, choose_organization(call, input["org_id"]));
+    tenant.project.settings.org_id = choose_organization(call, input["org_id"]);
     state::TimelineConfig& root = tenant.timelines.emplace_back(state::TimelineConfig{
         .id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
     operation.branch_id = root.branch_name = root.branch.id = state::readable_id("br", to_string(root.id));

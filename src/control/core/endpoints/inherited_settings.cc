@@ -30,14 +30,13 @@ InheritedSettings inherited_settings(const state::ClusterConfig& config, const T
       result.extensions.push_back(name);
   }
   const state::TenantConfig* found = config.find_tenant(tenant);
-  if (found == nullptr || found->project.settings.empty()) return result;
-  nlohmann::json stored = parse_json(found->project.settings);
-  result.has_api_settings = stored.contains("default_endpoint_settings");
-  nlohmann::json& settings = stored["settings"];
-  if (settings["superuser"].is_boolean()) result.superuser = settings["superuser"] == true;
-  for (const auto& [name, value] : settings["pg_settings"].items()) result.pg_settings[name] = value.get<std::string>();
-  if (settings["egress"].is_string()) result.egress = settings["egress"].get<std::string>();
-  result.logical_replication = settings["enable_logical_replication"] == true;
+  if (found == nullptr) return result;
+  const state::ProjectSettings& settings = found->project.settings;
+  result.has_api_settings = settings.default_endpoint_settings.has_value();
+  result.superuser = settings.superuser.value_or(result.superuser);
+  for (const auto& [name, value] : settings.pg_settings) result.pg_settings[name] = value;
+  result.egress = settings.egress.value_or(result.egress);
+  result.logical_replication = settings.enable_logical_replication.value_or(false);
   return result;
 }
 

@@ -65,17 +65,6 @@ Status replace_route(const fs::path& file, const std::string& text) {
   return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename the route file", errno);
 }
 
-json allowed_ips(const state::Project& project, const state::Branch& branch) {
-  if (project.settings.empty()) return json::array();
-  json rule = parse_json(project.settings)["settings"]["allowed_ips"];
-  return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array()
-                                                                                                    : rule["ips"];
-}
-
-bool allows_point_in_time_for_all_roles(const state::Project& project) {
-  return !project.settings.empty() && parse_json(project.settings)["settings"]["point_in_time_access"] == "all_roles";
-}
-
 // Returns what the tenant's unfinished operations still have to do. If they cannot be read, returns an empty result
 // instead of an error, because routes must be published anyway for any client to connect.
 PendingWork pending_work_of(const state::Cluster& cluster, const TenantId& tenant) {
@@ -110,11 +99,11 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
       .branch = branch.id,
       .timeline = to_string(timeline.id),
       .roles_from = primary ? primary->id() : "",
-      .allowed_ips = allowed_ips(tenant.project, branch).get<std::vector<std::string>>(),
+      .allowed_ips = tenant.project.settings.allowed_ips_of_branch(branch.is_protected),
       .disabled = primary && primary->api_settings.is_disabled,
       .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
       .pg_version = timeline.pg_version,
-      .past_for_all_roles = allows_point_in_time_for_all_roles(tenant.project)};
+      .past_for_all_roles = tenant.project.settings.point_in_time_access == "all_roles"};
   route.tokens = load_token_access(cluster, tenant.id, timeline).value_or(wire::TokenAccess());
   if (primary) route.node = node_of(cluster.config, *primary);
   if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {

@@ -22,11 +22,6 @@ namespace {
 constexpr const char* kUserKind = "user";
 constexpr const char* kOrganizationKind = "organization";
 
-nlohmann::json settings_of(const state::Project& project) {
-  const nlohmann::json settings = try_parse_json(project.settings);
-  return settings.is_object() ? settings : nlohmann::json::object();
-}
-
 Status revoke_keys(const state::Cluster& cluster, const std::function<bool(const control::ApiKey&)>& must_end) {
   HELIUM_ASSIGN(const std::vector<control::ApiKey> keys, control::list_api_keys(cluster));
   for (const control::ApiKey& key : keys) {
@@ -201,16 +196,6 @@ Status remove_organization(state::Cluster& cluster, const std::string& id) {
     if (user.roles.erase(id) + user.sso_roles.erase(id) > 0) changes.push_back(user_document(user));
   }
   return cluster.state().put(changes);
-}
-
-std::string organization_of(const state::Project& project) {
-  return settings_of(project).value("org_id", kDefaultOrganization);
-}
-
-void set_organization(state::Project& project, const std::string& id) {
-  nlohmann::json settings = settings_of(project);
-  settings["org_id"] = id;
-  project.settings = json_text(settings);
 }
 
 }  // namespace helium::people

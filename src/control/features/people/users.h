@@ -92,8 +92,9 @@ Result<Organization> put_organization(const state::Cluster& cluster, const std::
 // Errors: kNotAllowed for the default organization and for one that has projects, including recoverable ones.
 Status remove_organization(state::Cluster& cluster, const std::string& id);
 
-// Returns the id of the organization that owns the project. It is stored as "org_id" in Project::settings.
-std::string organization_of(const state::Project& project);
-void set_organization(state::Project& project, const std::string& id);  // Changes only `project`.
+// Returns the id of the organization that owns the project.
+inline std::string organization_of(const state::Project& project) {
+  return project.settings.org_id.value_or(kDefaultOrganization);
+}
 
 }  // namespace helium::people

@@ -52,6 +52,7 @@ struct ColumnWriter {
   static std::string encode(const auto& value) { return to_string(value); }
   static std::string encode(const std::integral auto& value) { return std::to_string(value); }
   static std::string encode(const TenantTimelineId& id) { return encode(id.tenant) + " " + encode(id.timeline); }
+  static std::string encode(const ProjectSettings& value) { return encode(encode_project_settings(value)); }
   static std::string encode(const Instant& value) {
     return value ? fmt::format("{} {}", value.at, value.uptime_ms) : "";
   }
@@ -125,6 +126,10 @@ class ColumnReader {
     if (text.contains('%')) return assign_if_ok(percent_decode(text), value);
     value = text;
     return true;
+  }
+  bool parse(ProjectSettings& value) {
+    std::string text;
+    return parse(text) && assign_if_ok(decode_project_settings(text), value);
   }
   bool parse(bool& value) { return assign_if_ok(Result<bool>(next_word() == "1"), value); }
   bool parse(Lsn& value) { return assign_if_ok(parse_lsn(next_word()), value); }
