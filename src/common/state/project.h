@@ -17,6 +17,9 @@ inline UnixMillis unix_millis() {
   return std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
 }
 
+// Formats a time in UTC with milliseconds: "2026-11-22T06:00:00.000Z".
+std::string rfc3339(UnixMillis time);
+
 // A point in time on two clocks: the wall clock and helium_control's running time. Data is purged only when it is due
 // by both, so a jump of the wall clock destroys nothing.
 struct Instant {

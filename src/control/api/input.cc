@@ -108,9 +108,4 @@ json parse_body(std::string_view text) {
   return body;
 }
 
-std::string rfc3339(state::UnixMillis time) {
-  const std::string formatted = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
-  return fmt::format("{}T{}.{:03}Z", formatted.substr(0, 10), formatted.substr(11, 8), time % 1000);
-}
-
 }  // namespace helium::api

@@ -10,6 +10,8 @@ namespace helium::api {
 
 using nlohmann::json;
 
+using state::rfc3339;
+
 inline constexpr int64_t kJsonIntegerMax = int64_t{1} << 53;  // A JSON client may round larger integers.
 
 // Rejects the request. `code` must be a public code (error_codes.h). The API's caller reads `message` and `hint`, so
@@ -63,7 +65,5 @@ class Input {
 
 // Parses a JSON object of limited depth. Empty text gives an empty object.
 json parse_body(std::string_view text);
-// Formats a time in UTC with milliseconds: "2026-11-22T06:00:00.000Z".
-std::string rfc3339(state::UnixMillis time);
 
 }  // namespace helium::api

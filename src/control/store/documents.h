@@ -19,4 +19,15 @@ Result<T> load_document(const state::Cluster& cluster, const std::string& kind, 
   return fail(found.error());
 }
 
+// Loads and decodes the documents that match the query, newest first.
+template <typename T>
+Result<std::vector<T>> select_documents(const state::Cluster& cluster, const state::DocumentQuery& query) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().records().select(query));
+  std::vector<T> values;
+  for (const state::Document& each : documents) {
+    HELIUM_ASSIGN(values.emplace_back(), decode_document<T>(query.kind, each.body));
+  }
+  return values;
+}
+
 }  // namespace helium::control

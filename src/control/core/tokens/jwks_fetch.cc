@@ -17,21 +17,8 @@ constexpr std::chrono::seconds kJwksTimeout{5}, kJwksRefreshInterval{300}, kJwks
 constexpr size_t kJwksBytesMax = 64 << 10, kStoredKeysBytesMax = 16 << 10, kJwksKeysMax = 20, kJwksFetchesMax = 32;
 
 // The ids of the JWKS for which request_jwks_refresh() was called.
-class RequestedRefreshes {
- public:
-  void add(const std::string& id) {
-    const MutexLock lock(mutex_);
-    ids_.insert(id);
-  }
-  bool take(const std::string& id) {
-    const MutexLock lock(mutex_);
-    return ids_.erase(id) > 0;
-  }
-
- private:
-  Mutex mutex_;
-  std::set<std::string> ids_ GUARDED_BY(mutex_);
-} requested_refreshes;
+Mutex requested_refreshes_mutex;
+std::set<std::string> requested_refreshes GUARDED_BY(requested_refreshes_mutex);
 
 // Returns only the fields of public keys, so that a URL cannot be used to read other content.
 Result<std::string> public_keys_in(std::string_view text) {
@@ -80,7 +67,8 @@ Status refresh_jwks(state::Cluster& cluster, const std::string& id) {
 
 Status request_jwks_refresh(const state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id) {
   HELIUM_ASSIGN(const std::vector<nlohmann::json> entries, jwks_of_branch(cluster, tenant, branch_id));
-  for (const nlohmann::json& entry : entries) requested_refreshes.add(entry.value("id", ""));
+  const MutexLock lock(requested_refreshes_mutex);
+  for (const nlohmann::json& entry : entries) requested_refreshes.insert(entry.value("id", ""));
   return {};
 }
 
@@ -89,7 +77,8 @@ Status JwksRefresher::tick(const state::Cluster& cluster) {
   const MutexLock lock(mutex_);
   std::erase_if(fetches_, [&](const auto& each) {
     if (!each.second || now - *each.second < kJwksRetryInterval) return false;
-    if (requested_refreshes.take(each.first)) return true;
+    if (const MutexLock requests_lock(requested_refreshes_mutex); requested_refreshes.erase(each.first) > 0)
+      return true;
     const Result<FetchedKeys> fetched = load_document<FetchedKeys>(cluster, kJwksKeysKind, each.first);
     return now - *each.second >= kJwksRefreshInterval || !fetched || !fetched->error.empty();
   });

@@ -23,14 +23,12 @@ wire::DataApiSettings data_api_settings(const nlohmann::json& stored) {
 
 Result<std::vector<nlohmann::json>> jwks_of_branch(const state::Cluster& cluster, const TenantId& tenant,
                                                    const std::string& branch_id) {
-  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kJwksKind, to_string(tenant)));
-  std::vector<nlohmann::json> entries;
-  for (const state::Document& document : documents) {
-    HELIUM_ASSIGN(nlohmann::json entry, decode_document<nlohmann::json>(kJwksKind, document.body));
-    // An entry without roles admits nobody.
-    if (entry.contains("role_names") && entry.value("branch_id", branch_id) == branch_id)
-      entries.push_back(std::move(entry));
-  }
+  HELIUM_ASSIGN(auto entries,
+                select_documents<nlohmann::json>(cluster, {.kind = kJwksKind, .owner = to_string(tenant)}));
+  // An entry without roles admits nobody.
+  std::erase_if(entries, [&](const nlohmann::json& entry) {
+    return !entry.contains("role_names") || entry.value("branch_id", branch_id) != branch_id;
+  });
   return entries;
 }
 

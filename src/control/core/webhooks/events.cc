@@ -10,11 +10,6 @@
 namespace helium::control {
 namespace {
 
-std::string event_time(state::UnixMillis time) {
-  const std::string formatted = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
-  return fmt::format("{}T{}.{:03}Z", formatted.substr(0, 10), formatted.substr(11, 8), time % 1000);
-}
-
 bool is_announced(const std::optional<state::TimelineConfig>& timeline) {
   return timeline && timeline->branch.is_listed() && !timeline->creation;
 }
@@ -24,7 +19,7 @@ nlohmann::json branch_event_data(const state::TenantConfig& tenant, const state:
   const state::TimelineConfig* current = tenant.find_timeline(timeline.id);
   if (const state::TimelineConfig* parent = current ? parent_of(tenant, *current) : nullptr)
     branch["parent_id"] = parent->branch.id;
-  if (timeline.branch.expires_at != 0) branch["expires_at"] = event_time(timeline.branch.expires_at);
+  if (timeline.branch.expires_at != 0) branch["expires_at"] = state::rfc3339(timeline.branch.expires_at);
   return {{"branch", branch}};
 }
 
@@ -40,7 +35,7 @@ Delivery make_delivery(const Webhook& webhook, std::string_view type, nlohmann::
           .webhook = webhook.id,
           .project = webhook.project,
           .event_type = std::string(type),
-          .payload = json_text({{"type", type}, {"timestamp", event_time(now)}, {"data", std::move(data)}}),
+          .payload = json_text({{"type", type}, {"timestamp", state::rfc3339(now)}, {"data", std::move(data)}}),
           .created_at = now,
           .next_attempt_at = now};
 }

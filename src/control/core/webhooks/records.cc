@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/text/fields.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 
@@ -23,11 +24,7 @@ Result<Webhook> load_webhook(const state::Cluster& cluster, const std::string& i
 }
 
 Result<std::vector<Webhook>> list_webhooks(const state::Cluster& cluster, const TenantId& tenant) {
-  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kWebhookKind, to_string(tenant)));
-  std::vector<Webhook> webhooks;
-  for (const state::Document& each : documents) {
-    HELIUM_ASSIGN(webhooks.emplace_back(), decode_document<Webhook>(kWebhookKind, each.body));
-  }
+  HELIUM_ASSIGN(auto webhooks, select_documents<Webhook>(cluster, {.kind = kWebhookKind, .owner = to_string(tenant)}));
   std::ranges::reverse(webhooks);
   return webhooks;
 }
@@ -43,12 +40,7 @@ Result<std::vector<state::Document>> webhook_removal(const state::Cluster& clust
 }
 
 Result<std::vector<Delivery>> select_deliveries(const state::Cluster& cluster, const state::DocumentQuery& query) {
-  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().records().select(query));
-  std::vector<Delivery> deliveries;
-  for (const state::Document& each : documents) {
-    HELIUM_ASSIGN(deliveries.emplace_back(), decode_document<Delivery>(query.kind, each.body));
-  }
-  return deliveries;
+  return select_documents<Delivery>(cluster, query);
 }
 
 std::vector<state::Document> delivery_documents(const state::Cluster& cluster, const Delivery& delivery) {

@@ -86,12 +86,7 @@ std::vector<Tool> branch_tools() {
        delete_branch},
       {"get_connection_string",
        "Returns a connection string for a branch, for example to run migrations or tests. It contains a password.",
-       kReads,
-       {kProjectParameter,
-        kBranchParameter,
-        kDatabaseParameter,
-        kRoleParameter,
-        {"pooled", kFlag, "Whether to connect through the transaction pool. Default: false."}},
+       kReads, with_login({{"pooled", kFlag, "Whether to connect through the transaction pool. Default: false."}}),
        get_connection_string},
   };
 }

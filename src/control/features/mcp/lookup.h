@@ -16,6 +16,12 @@ inline const Parameter kDatabaseParameter{"database", Parameter::Type::kText, "D
 inline const Parameter kRoleParameter{"role", Parameter::Type::kText,
                                       "The PostgreSQL role. Default: the database's owner."};
 
+// Returns these four parameters, followed by `others`.
+inline std::vector<Parameter> with_login(std::vector<Parameter> others) {
+  others.insert(others.begin(), {kProjectParameter, kBranchParameter, kDatabaseParameter, kRoleParameter});
+  return others;
+}
+
 json fetch_projects(Backend& backend);
 // Returns the API path of the project that the argument "project" names.
 Path find_project(Backend& backend, const json& arguments);

@@ -220,10 +220,7 @@ json list_slow_queries(Backend& backend, const json& arguments) {
 std::vector<Tool> sql_tools() {
   using enum Parameter::Type;
   using enum Tool::Effect;
-  const auto with_login = [](std::vector<Parameter> parameters) {
-    parameters.insert(parameters.begin(), {kProjectParameter, kBranchParameter, kDatabaseParameter, kRoleParameter});
-    return parameters;
-  };
+
   return {
       {"describe_schema",
        "Lists the tables and views of a database, with their columns, constraints, indexes and triggers.", kReads,

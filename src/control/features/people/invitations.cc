@@ -33,10 +33,10 @@ Result<std::string> create_invitation(const state::Cluster& cluster, Invitation&
   HELIUM_ASSIGN(const auto all, load_all<Invitation>(cluster, kInvitationKind));
   std::vector<state::Document> changes{{kInvitationKind, invitation.id, "", json_text(invitation)}};
   size_t others = 0;
-  for (const auto& [id, each] : all) {
+  for (const Invitation& each : all) {
     if (each.organization != invitation.organization) continue;
     if (each.email == invitation.email)
-      changes.push_back({kInvitationKind, id});
+      changes.push_back({kInvitationKind, each.id});
     else
       ++others;
   }
@@ -48,11 +48,8 @@ Result<std::string> create_invitation(const state::Cluster& cluster, Invitation&
 }
 
 Result<std::vector<Invitation>> list_invitations(const state::Cluster& cluster) {
-  HELIUM_ASSIGN(const auto all, load_all<Invitation>(cluster, kInvitationKind));
-  std::vector<Invitation> valid;
-  for (const auto& [id, each] : all) {
-    if (can_be_accepted(cluster, each)) valid.push_back(each);
-  }
+  HELIUM_ASSIGN(std::vector<Invitation> valid, load_all<Invitation>(cluster, kInvitationKind));
+  std::erase_if(valid, [&](const Invitation& each) { return !can_be_accepted(cluster, each); });
   std::ranges::sort(valid, {}, &Invitation::created_at);
   return valid;
 }

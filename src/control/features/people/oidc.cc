@@ -20,10 +20,6 @@ constexpr int64_t kClockSkewSeconds = 60;
 std::string state_of(const std::string& secret) { return digest_of("state " + secret); }
 std::string nonce_of(const std::string& secret) { return digest_of("nonce " + secret); }
 
-std::string string_in(const json& object, const char* field) {
-  return object.contains(field) && object[field].is_string() ? object[field].get<std::string>() : "";
-}
-
 std::string form_encoded(const std::map<std::string, std::string>& fields) {
   std::string text;
   for (const auto& [name, value] : fields) text += (text.empty() ? "" : "&") + name + "=" + percent_encode(value);

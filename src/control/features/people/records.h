@@ -16,15 +16,17 @@ inline std::string digest_of(std::string_view secret) {
   return auth::to_base64(Sha256().add(as_bytes(secret)).finish(), auth::Base64::kUrl);
 }
 
-// Returns all documents of a kind, by id.
+// Returns all documents of a kind, sorted by id.
 template <typename T>
-Result<std::map<std::string, T>> load_all(const state::Cluster& cluster, const std::string& kind) {
-  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kind, ""));
-  std::map<std::string, T> all;
-  for (const state::Document& each : documents) {
-    HELIUM_ASSIGN(all[each.id], decode_document<T>(kind, each.body));
-  }
+Result<std::vector<T>> load_all(const state::Cluster& cluster, const std::string& kind) {
+  HELIUM_ASSIGN(std::vector<T> all, control::select_documents<T>(cluster, {.kind = kind}));
+  std::ranges::sort(all, {}, &T::id);
   return all;
+}
+
+// Returns a field of a JSON value from the identity provider, or an empty string unless it is a string.
+inline std::string string_in(const nlohmann::json& object, const char* field) {
+  return object.contains(field) && object[field].is_string() ? object[field].get<std::string>() : "";
 }
 
 }  // namespace helium::people

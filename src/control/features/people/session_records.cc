@@ -12,8 +12,8 @@ Result<std::vector<state::Document>> session_removals(const state::Cluster& clus
   std::vector<state::Document> removals;
   for (const char* kind : {kSessionKind, kLinkKind}) {
     HELIUM_ASSIGN(const auto sessions, load_all<Session>(cluster, kind));
-    for (const auto& [id, session] : sessions) {
-      if (session.user == user && id != except) removals.push_back({kind, id});
+    for (const Session& session : sessions) {
+      if (session.user == user && session.id != except) removals.push_back({kind, session.id});
     }
   }
   return removals;

@@ -15,16 +15,11 @@ std::string session_id(const SessionSecrets& secrets) { return digest_of(secrets
 
 Status store_session(const state::Cluster& cluster, const char* kind, const Session& session) {
   HELIUM_TRY(cluster.state().remove_below(kind, "expires_at", state::unix_millis()));
-  HELIUM_ASSIGN(const auto sessions, load_all<Session>(cluster, kind));
+  HELIUM_ASSIGN(std::vector<Session> sessions, load_all<Session>(cluster, kind));
   std::vector<state::Document> changes{{kind, session.id, "", json_text(session)}};
-  size_t count = 0;
-  const Session* oldest = nullptr;
-  for (const auto& [id, other] : sessions) {
-    if (other.user != session.user) continue;
-    ++count;
-    if (oldest == nullptr || other.expires_at < oldest->expires_at) oldest = &other;
-  }
-  if (count >= kSessionsPerUser) changes.push_back({kind, oldest->id});
+  std::erase_if(sessions, [&](const Session& other) { return other.user != session.user; });
+  if (sessions.size() >= kSessionsPerUser)
+    changes.push_back({kind, std::ranges::min(sessions, {}, &Session::expires_at).id});
   return cluster.state().put(changes);
 }
 

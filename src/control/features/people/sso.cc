@@ -15,10 +15,6 @@ namespace {
 
 constexpr const char* kSsoKind = "sso";  // Also the id of the one document.
 
-std::string text_claim(const nlohmann::json& claims, const char* name) {
-  return claims.contains(name) && claims[name].is_string() ? claims[name].get<std::string>() : "";
-}
-
 }  // namespace
 
 Result<SsoSettings> load_sso_settings(const state::Cluster& cluster) {
@@ -61,7 +57,7 @@ RolesByOrganization roles_of_groups(const SsoSettings& settings, const nlohmann:
 Result<User> admit_sso_user(const state::Cluster& cluster, const nlohmann::json& claims) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_ASSIGN(const SsoSettings settings, load_sso_settings(cluster));
-  const std::string issuer = text_claim(claims, "iss"), subject = text_claim(claims, "sub");
+  const std::string issuer = string_in(claims, "iss"), subject = string_in(claims, "sub");
   if (issuer != settings.issuer) return fail(kUnauthenticated, "single sign-on was reconfigured", "Try again.");
   HELIUM_ASSIGN(const std::vector<User> users, list_users(cluster));
   const auto known =
@@ -73,8 +69,8 @@ Result<User> admit_sso_user(const state::Cluster& cluster, const nlohmann::json&
   // stored, because its owner could be mistaken for the person who really has it.
   const nlohmann::json verified = claims.value("email_verified", nlohmann::json());
   const bool is_verified = verified == true || verified == "true";
-  user.email = is_verified || verified.is_null() ? normalize_email(text_claim(claims, "email")).value_or("") : "";
-  user.name = (text_claim(claims, "name").empty() ? subject : text_claim(claims, "name")).substr(0, 200);
+  user.email = is_verified || verified.is_null() ? normalize_email(string_in(claims, "email")).value_or("") : "";
+  user.name = (string_in(claims, "name").empty() ? subject : string_in(claims, "name")).substr(0, 200);
   user.sso_roles = roles_of_groups(settings, claims);
   std::vector<state::Document> changes;
   HELIUM_ASSIGN(const std::vector<Invitation> invitations, list_invitations(cluster));

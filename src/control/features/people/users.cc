@@ -74,9 +74,7 @@ bool has_users(const state::Cluster& cluster) {
 }
 
 Result<std::vector<User>> list_users(const state::Cluster& cluster) {
-  HELIUM_ASSIGN(const auto stored, load_all<User>(cluster, kUserKind));
-  std::vector<User> users;
-  for (const auto& [id, user] : stored) users.push_back(user);
+  HELIUM_ASSIGN(std::vector<User> users, load_all<User>(cluster, kUserKind));
   std::ranges::sort(users, {}, &User::label);
   return users;
 }
@@ -151,10 +149,9 @@ bool is_admin(const state::Cluster& cluster, const Grantor& grantor, const std::
 }
 
 Result<std::vector<Organization>> list_organizations(const state::Cluster& cluster) {
-  HELIUM_ASSIGN(auto stored, load_all<Organization>(cluster, kOrganizationKind));
-  stored.emplace(kDefaultOrganization, Organization{kDefaultOrganization, "Helium"});
-  std::vector<Organization> all;
-  for (const auto& [id, organization] : stored) all.push_back(organization);
+  HELIUM_ASSIGN(std::vector<Organization> all, load_all<Organization>(cluster, kOrganizationKind));
+  if (std::ranges::count(all, kDefaultOrganization, &Organization::id) == 0)
+    all.push_back({kDefaultOrganization, "Helium"});
   std::ranges::sort(all, {}, &Organization::created_at);
   return all;
 }
