@@ -6,6 +6,7 @@
 #include "control/features/people/audit_log.h"
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
+#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {
@@ -18,10 +19,9 @@ TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
 }  // namespace
 
 std::string share_owner(CallContext& call) {
-  const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
-  const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
+  const state::TenantConfig* tenant = call.unchecked_project();
   if (tenant == nullptr || !role_in_project(call, *tenant)) return fmt::format("key {} {}", call.key.id, call.key.name);
-  return to_string(*id) + (call.key.project.empty() ? " owners" : " project keys");
+  return to_string(tenant->id) + (call.key.project.empty() ? " owners" : " project keys");
 }
 
 control::RequestShares::Slot admit_request(CallContext& call, const Route& route) {
@@ -55,6 +55,34 @@ void check_project_share(const state::Cluster& cluster, const state::TenantConfi
     reject_request(
         kNotAllowed, "the organization has used up its share of the server's projects",
         "Delete one first, wait until deleted ones are purged, or ask the server's operator to raise the limit.");
+}
+
+bool accepts_large_body(std::string_view method, std::string_view pattern) {
+  if (method == "PATCH") return pattern == "B/masking_rules" || pattern == "P/merge_requests/:merge_request";
+  return method == "POST" &&
+         (pattern == "P/branch_copies" || pattern == "P/branch_anonymized" || pattern == "P/merge_requests");
+}
+
+Result<std::shared_ptr<void>> LargeBodyBudget::reserve(const std::string& owner, uint64_t bytes) {
+  {
+    const MutexLock lock(mutex_);
+    const auto used = bytes_by_owner_.find(owner);
+    const uint64_t share = (used == bytes_by_owner_.end() ? 0 : used->second) + bytes;
+    const uint64_t reserved = share > kSmallShareBytesMax ? kLargeBodyBytesMax : 0;
+    if (share > kLargeBodyBytesMax || total_bytes_ + bytes + reserved > kLargeBodiesBytesMax) {
+      return fail(kTooManyRequests, "too many large requests are in progress",
+                  "Try again when some of them have finished.");
+    }
+    bytes_by_owner_[owner] += bytes;
+    total_bytes_ += bytes;
+  }
+  return std::shared_ptr<void>(this, [this, owner, bytes](void*) { release(owner, bytes); });
+}
+
+void LargeBodyBudget::release(const std::string& owner, uint64_t bytes) {
+  const MutexLock lock(mutex_);
+  total_bytes_ -= bytes;
+  if ((bytes_by_owner_[owner] -= bytes) == 0) bytes_by_owner_.erase(owner);
 }
 
 }  // namespace helium::api

@@ -11,9 +11,7 @@
 #include "control/api/admission.h"
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
-#include "control/api/handlers/copies.h"
 #include "control/api/handlers/job_requests.h"
-#include "control/api/large_bodies.h"
 #include "control/api/mcp_backend.h"
 #include "control/api/merges/merge_requests.h"
 #include "control/api/openapi.h"
@@ -52,20 +50,23 @@ void log_failure(const Error& error, const RequestLogFields& request) {
               {"lines_left_out", *dropped_lines}});
 }
 
-// Runs `serve` and converts an exception into an error response. `serve` records what it learns about the request in
-// its argument, for the log.
-http::Response serve_or_report_error(const std::string& peer,
-                                     const std::function<http::Response(RequestLogFields&)>& serve) {
-  RequestLogFields request{.id = control::uuid_from_seed(hex(random_id_bytes())), .peer = peer};
+// Runs `serve` with a new call, and converts an exception into an error response. `serve` records what it learns about
+// the request in Call::request, for the log.
+http::Response serve_call(control::Engine& engine, const std::string& peer,
+                          const std::function<http::Response(Call&)>& serve) {
+  const RequestLogFields request{.id = control::uuid_from_seed(hex(random_id_bytes())), .peer = peer};
+  std::shared_ptr<state::Cluster> cluster;
+  std::optional<Call> call;
   Error error;
   try {
-    return serve(request);
+    cluster = or_throw(engine.borrow_cluster());
+    return serve(call.emplace(Call{{.engine = engine, .cluster = *cluster, .request = request}}));
   } catch (const Error& thrown) {
     error = thrown;
   } catch (const std::exception& exception) {
     error.message = exception.what();
   }
-  log_failure(error, request);
+  log_failure(error, call ? call->request : request);
   http::Response response{static_cast<int>(control::http_status(error)),
                           json_text({{"code", error.code == kNoCapacity ? wire::kNoCapacityCode : ""},
                                      {"message", control::public_text(error, request.id)},
@@ -77,11 +78,11 @@ http::Response serve_or_report_error(const std::string& peer,
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   std::vector<std::pair<std::vector<std::string>, Route>> all;
   for (const auto part :
-       {account_routes,    project_routes,     branch_routes,      endpoint_routes,     catalog_routes,
-        snapshot_routes,   diff_routes,        row_history_routes, upgrade_routes,      copy_routes,
-        schedule_routes,   consumption_routes, jwks_routes,        webhook_routes,      data_api_routes,
-        log_routes,        sign_in_routes,     sso_routes,         organization_routes, sql_access_routes,
-        monitoring_routes, storage_routes,     cluster_routes,     merge_request_routes}) {
+       {account_routes,  project_routes,     branch_routes,       endpoint_routes,   catalog_routes,
+        snapshot_routes, diff_routes,        row_history_routes,  upgrade_routes,    copy_routes,
+        schedule_routes, consumption_routes, jwks_routes,         webhook_routes,    data_api_routes,
+        log_routes,      sign_in_routes,     organization_routes, sql_access_routes, monitoring_routes,
+        storage_routes,  cluster_routes,     merge_request_routes}) {
     for (const Route& route : part()) {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
@@ -153,10 +154,10 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
 }
 
 // Sets the key and the caller of the call. Requests for the routes that need no authentication stay anonymous.
-void identify_caller(Call& call, const Route* route, const http::Request& request, RequestLogFields& log_fields) {
+void identify_caller(Call& call, const Route* route, const http::Request& request) {
   if (route != nullptr && route->permission == Permission::kPublic && !call.caller.console_origin.empty()) return;
   call.key = authenticate_request(call.cluster, request, call.caller);
-  log_fields.key_id = call.key.id;
+  call.request.key_id = call.key.id;
   if (call.key.has_expired(state::unix_millis()))
     reject_request(kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
 }
@@ -205,37 +206,44 @@ http::Response serve_command(Call& call, const http::Request& request, const jso
   return {200, json_text(or_throw(admin::start_command(or_throw(call.engine.borrow_cluster()), command)))};
 }
 
+// Like serve_call(), but also finds the route, which may be null, and records a refusal in the audit log.
+http::Response serve_routed_call(control::Engine& engine, const http::Request& request,
+                                 const std::string& console_origin,
+                                 const std::function<http::Response(Call&, const Route*)>& serve) {
+  return serve_call(engine, request.peer, [&](Call& call) {
+    call.caller.console_origin = console_origin;
+    const Route* route = find_route(request, call);
+    if (route != nullptr) call.request.route = fmt::format("{} {}", route->method, route->pattern);
+    if (call.path.contains("project") && parse_tenant_id(call.path["project"]))
+      call.request.project = call.path["project"];
+    try {
+      return serve(call, route);
+    } catch (const Error& error) {
+      audit_refusal(call, error);
+      throw;
+    }
+  });
+}
+
 // With `is_operator`, the request needs no key and may do everything.
 http::Response serve_api_request(control::Engine& engine, const http::Request& request,
                                  const std::string& console_origin, bool is_operator = false) {
   if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "openapi.yaml"})
     return {200, std::string(kOpenApiDescription), "application/yaml"};
-  return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
-    const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
+  json query, body;  // They must outlive the call.
+  return serve_routed_call(engine, request, console_origin, [&](Call& call, const Route* route) -> http::Response {
     // A client needs the CA before it can safely send a key, so this request needs none.
     if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "ca.crt"})
-      return {200, or_throw(auth::read_ca_certificate(cluster->dir() / "proxy")), "application/x-pem-file"};
-    json query, body;
-    Call call{{engine, *cluster, {}, {}, {&query, ""}, {&body, ""}}};
-    call.caller.console_origin = console_origin;
-    const Route* route = find_route(request, call);
-    if (route != nullptr) log_fields.route = fmt::format("{} {}", route->method, route->pattern);
-    if (call.path.contains("project") && parse_tenant_id(call.path["project"]))
-      log_fields.project = call.path["project"];
-    try {
-      call.request = log_fields;
-      if (is_operator) call.key = command_line_key();
-      if (!is_operator) identify_caller(call, route, request, log_fields);
-      call.request = log_fields;
-      // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
-      query = parse_json(json_text(request.query));
-      body = parse_body(request.body);
-      if (route != nullptr) return run_route(call, *route, request);
-      if (is_command_request(request) && console_origin.empty()) return serve_command(call, request, body);
-    } catch (const Error& error) {
-      audit_refusal(call, error);
-      throw;
-    }
+      return {200, or_throw(auth::read_ca_certificate(call.cluster.dir() / "proxy")), "application/x-pem-file"};
+    if (is_operator) call.key = command_line_key();
+    if (!is_operator) identify_caller(call, route, request);
+    // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
+    query = parse_json(json_text(request.query));
+    body = parse_body(request.body);
+    call.query = {&query, ""};
+    call.body = {&body, ""};
+    if (route != nullptr) return run_route(call, *route, request);
+    if (is_command_request(request) && console_origin.empty()) return serve_command(call, request, body);
     // Do not reword this message. API clients match its text to detect an unsupported feature.
     reject_request(kObjectNotFound, "this route does not exist on this server: docs/guides/api.md lists those that do");
   });
@@ -243,25 +251,27 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
 
 http::Response check_large_request(control::Engine& engine, const http::Request& request,
                                    const std::string& console_origin) {
-  return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
-    const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
-    Call call{{engine, *cluster, {}, {}, {nullptr, ""}, {nullptr, ""}}};
-    call.caller.console_origin = console_origin;
-    const Route* route = find_route(request, call);
+  return serve_routed_call(engine, request, console_origin, [&](Call& call, const Route* route) -> http::Response {
     if (route == nullptr || !accepts_large_body(route->method, route->pattern))
-      return {413, json_text({{"code", ""}, {"message", "the body of this request may have at most 64 kB"}})};
-    log_fields.route = fmt::format("{} {}", route->method, route->pattern);
-    try {
-      call.request = log_fields;
-      identify_caller(call, route, request, log_fields);
-      authorize(call, *route);
-      call.project();  // A key must not get a further share by naming a project that it cannot use.
-      return {200, share_owner(call)};
-    } catch (const Error& error) {
-      audit_refusal(call, error);
-      throw;
-    }
+      return refusal_response(413, "the body of this request may have at most 64 kB");
+    identify_caller(call, route, request);
+    authorize(call, *route);
+    call.project();  // A key must not get a further share by naming a project that it cannot use.
+    return {200, share_owner(call)};
   });
+}
+
+// Returns the name of the endpoint, once it accepts connections.
+std::string wake_for_proxy(Call& call, const Input& input) {
+  const std::string id = input["id"].text();
+  call.request.route = "wake " + id;
+  const control::RequestShares::Slot slot = admit_wake(call.cluster, id);
+  const clients::PointInTime moment{input["lsn"].text(), input["timestamp"].text()};
+  if (id.starts_with("br-")) return or_throw(control::wake_point_in_time(call.cluster, id, moment));
+  const Result<state::Endpoint> found = control::find_endpoint_by_id(call.cluster, id);
+  or_throw(control::check_route_is_ready(call.cluster, id, found));
+  or_throw(control::wake_endpoint(call.cluster, or_throw(found).name));
+  return found->name;
 }
 
 }  // namespace
@@ -285,44 +295,33 @@ http::Response serve_console_api(control::Engine& engine, const http::Request& r
 }
 
 http::Response serve_admin(control::Engine& engine, const http::Request& request) {
-  if (request.path == std::vector<std::string>{"status"}) return {200, "{}"};
   http::Request named = request;
   named.peer = "the command line";
   return serve_api_request(engine, named, "", /*is_operator=*/true);
 }
 
 http::Response serve_proxy(control::Engine& engine, const http::Request& request) {
-  return serve_or_report_error("the proxy", [&](RequestLogFields& log_fields) -> http::Response {
+  return serve_call(engine, "the proxy", [&](Call& call) -> http::Response {
     const std::string action = request.method == "POST" && request.path.size() == 1 ? request.path[0] : "";
     if (action != "wake" && action != "redeem" && action != "recheck" && action != "refresh_keys")
       reject_request(kObjectNotFound, "this socket accepts only POST /wake, /redeem, /recheck and /refresh_keys");
+    call.request.route = action;
     const json body = parse_body(request.body);
-    const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const Input input(&body, "");
-    if (action == "refresh_keys") {
-      log_fields.route = action;
+    json response = json::object();
+    if (action == "wake") {
+      response["folder"] = wake_for_proxy(call, input);
+    } else if (action == "redeem") {
+      const people::SqlLogin login = redeem_sql_ticket(call, input["ticket"].text());
+      response = login;
+      response["hides_secrets"] = login.hides_secrets ? "on" : "off";
+    } else if (action == "recheck") {
+      check_sql_grant(call, input["grant"].required().text());
+    } else {
       const TenantId tenant = or_throw(parse_tenant_id(input["project"].required().text()));
-      or_throw(control::request_jwks_refresh(*cluster, tenant, input["branch"].required().text()));
-      return {200, "{}"};
+      or_throw(control::request_jwks_refresh(call.cluster, tenant, input["branch"].required().text()));
     }
-    if (action != "wake") {
-      log_fields.route = action;
-      Call call{{engine, *cluster, {}, {}, {nullptr, ""}, input}};
-      if (action == "redeem") return {200, json_text(redeem_sql_ticket(call))};
-      recheck_sql_grant(call);
-      return {200, "{}"};
-    }
-    const std::string id = input["id"].text();
-    log_fields.route = "wake " + id;
-    const control::RequestShares::Slot slot = admit_wake(*cluster, id);
-    const clients::PointInTime moment{input["lsn"].text(), input["timestamp"].text()};
-    if (id.starts_with("br-"))
-      return {200, json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};
-    const Result<state::Endpoint> found = control::find_endpoint_by_id(*cluster, id);
-    or_throw(control::check_route_is_ready(*cluster, id, found));
-    const state::Endpoint endpoint = or_throw(found);
-    or_throw(control::wake_endpoint(*cluster, endpoint.name));
-    return {200, json_text({{"folder", endpoint.name}})};
+    return {200, json_text(response)};
   });
 }
 

@@ -13,7 +13,7 @@ http::Response serve_api(control::Engine& engine, const http::Request& request);
 http::Response serve_admin(control::Engine& engine, const http::Request& request);
 // Like serve_api(), but also accepts console sessions and sign-ins. `origin` is the console's scheme, host and port.
 http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin);
-// Decides from the headers whether a request to serve_api() may have a large body (large_bodies.h). Returns the error
+// Decides from the headers whether a request to serve_api() may have a large body (admission.h). Returns the error
 // response, or else status 200 with the owner of the share that the body counts toward. The request is checked again
 // when it is served.
 http::Response check_large_body(control::Engine& engine, const http::Request& request);

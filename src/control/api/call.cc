@@ -9,8 +9,7 @@
 namespace helium::api {
 
 state::TenantConfig& Call::project(bool include_deleted) {
-  const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path["project"]) : operation.tenant;
-  state::TenantConfig* tenant = id ? cluster.config.find_tenant(*id) : nullptr;
+  state::TenantConfig* tenant = unchecked_project();
   if (!tenant || !role_in_project(*this, *tenant) || (tenant->project.deleted && !include_deleted))
     reject_request(kObjectNotFound, "project not found");
   return *tenant;
@@ -39,15 +38,20 @@ state::Endpoint Call::endpoint(const std::string& id) {
   return found;
 }
 
-state::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
+std::optional<state::Endpoint> Call::find_primary(const state::TimelineConfig& timeline) {
   const std::vector<state::Endpoint> endpoints = endpoints_of(timeline);
-  if (const state::Endpoint* primary = state::primary_among(endpoints, timeline.id)) return *primary;
+  const state::Endpoint* primary = state::primary_among(endpoints, timeline.id);
+  return primary != nullptr ? std::optional(*primary) : std::nullopt;
+}
+
+state::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
+  if (const std::optional<state::Endpoint> primary = find_primary(timeline)) return *primary;
   // An unfinished operation may be about to create the primary endpoint, so report the branch as busy in that case.
   // Replace the error's hint, which is written for the operator and not for API callers.
   if (const Status idle = control::check_not_busy(cluster, project().id, &timeline); !idle) {
     Error error = idle.error();
     error.hint = "Try again when it has finished.";
-    or_throw(Status(fail(std::move(error))));
+    throw error;
   }
   reject_request(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", timeline.branch_name),
                  "Create one first.");

@@ -13,6 +13,7 @@
 #include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "common/state/config.h"
+#include "control/clients/branch_point.h"
 
 namespace helium::api {
 
@@ -27,12 +28,19 @@ struct Call : CallContext {
   std::vector<state::Endpoint> endpoints_of(const state::TimelineConfig& timeline) {
     return control::endpoints_on(cluster, {project(true).id, timeline.id});
   }
+  std::optional<state::Endpoint> find_primary(const state::TimelineConfig& timeline);
   // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.
   state::Endpoint primary_of(const state::TimelineConfig& timeline);
 
   // Submits an operation. `plan` fills it in under the cluster lock, and may be called more than once.
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
 };
+
+// The Route::submit of a request that has nothing to do before its plan.
+template <void (*plan)(Call&, control::Operation&, state::Instant)>
+void submit_plan(Call& call) {
+  call.submit(std::bind_front(plan, std::ref(call)));
+}
 
 // A plan throws this if it needs a slow check. Call::submit() then releases the cluster lock, runs the check on the
 // state as the plan left it, and plans again.
@@ -54,12 +62,19 @@ Routes webhook_routes();
 Routes data_api_routes();
 Routes log_routes();
 Routes sign_in_routes();
-Routes sso_routes();
+Routes copy_routes();
 Routes organization_routes();
 Routes sql_access_routes();
 Routes monitoring_routes();
 Routes storage_routes();
 Routes cluster_routes();
+
+// Throws if both fields are present, or if the time is malformed.
+clients::PointInTime read_point_in_time(const Input& lsn, const Input& time);
+// Applies the fields name, protected and expires_at of `input` to a branch.
+void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input,
+                         state::Instant now);
+json read_annotation(const Input& input);
 
 // The branch point of a new timeline, and the roles and databases (the catalog) that it inherits. choose_source() picks
 // the given LSN or time, or else the current end of the branch. It sends requests to storage, so call it before
@@ -75,6 +90,8 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
 // `replaced` is the branch's old timeline, whose passwords stay valid on the new one. Call it within submit().
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
                                                std::optional<TimelineId> replaced = std::nullopt);
+// Submits the operation of a request to create a branch with `init_source: "schema-only"`.
+void submit_schema_only_branch(Call& call);
 // Plans a snapshot of the branch that the path names. Call it within submit().
 state::TimelineConfig& plan_snapshot(Call& call, control::Operation& operation, const BranchSource& source);
 // Applies the fields of `input`, which is the request's `project`, to `tenant`. Call it within submit().

@@ -5,7 +5,6 @@
 
 #include <string>
 
-#include "control/api/access/caller.h"
 #include "control/api/access/policy.h"
 #include "control/api/input.h"
 #include "control/core/api_keys.h"
@@ -13,8 +12,31 @@
 #include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"
+#include "control/features/people/session_records.h"
+#include "control/features/people/users.h"
 
 namespace helium::api {
+
+// Describes who sent a request.
+struct Caller {
+  std::optional<people::User> user;        // The user of a console session or a personal key.
+  std::optional<people::Session> session;  // Set for a console session.
+  // The scheme, host and port of the console as the browser addressed it. Empty if the request came to the API's port.
+  std::string console_origin;
+};
+
+// Returns the caller's role in an organization, or nullopt if the caller has none. A key of the cluster or of the
+// organization is an admin. The limits of read-only keys and project keys apply in addition.
+inline std::optional<people::Role> role_in(const control::ApiKey& key, const Caller& caller,
+                                           const std::string& organization) {
+  if (key.belongs_to_cluster || (!key.organization.empty() && key.organization == organization))
+    return people::Role::kAdmin;
+  return caller.user ? caller.user->role_in(organization) : std::nullopt;
+}
+
+inline bool is_operator(const control::ApiKey& key, const Caller& caller) {
+  return key.project.empty() && (key.belongs_to_cluster || (caller.user && caller.user->is_operator));
+}
 
 struct Call;
 
@@ -50,6 +72,12 @@ struct CallContext {
   std::vector<std::pair<std::string, std::string>> response_headers{};
   // Set for a console session that has not asked to see a password. reveal_stored_password() then fails.
   bool hides_passwords = false;
+
+  // Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
+  state::TenantConfig* unchecked_project() const {
+    const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path.at("project")) : operation.tenant;
+    return id ? cluster.config.find_tenant(*id) : nullptr;
+  }
 };
 
 struct Route {

@@ -22,7 +22,6 @@
 #include "control/api/console/site.h"
 #include "control/api/endpoint_metrics.h"
 #include "control/api/input.h"
-#include "control/api/large_bodies.h"
 #include "control/api/reconcilers.h"
 #include "control/controller/controller.h"
 #include "control/core/endpoints/registration.h"
@@ -46,6 +45,7 @@
 #include "common/base/threads/thread_pool.h"
 #include "control/features/copies/copy.h"
 #include "control/features/upgrade/upgrade.h"
+#include "control/api/meters.h"
 
 namespace helium::api {
 namespace {
@@ -89,11 +89,7 @@ class ControlMetrics {
   Counters& request_seconds_ = counters("request_seconds_total", "Total time spent serving requests");
   Counters& operations_ = counters("operations_total", "Number of operations that finished, failed or were retried");
   Counters& compute_seconds_ = counters("compute_seconds_total", "Total running time of the endpoint");
-  prometheus::Gauge& open_ = prometheus::BuildGauge()
-                                 .Name("helium_control_open_operations")
-                                 .Help("Number of unfinished operations")
-                                 .Register(*registry)
-                                 .Add({});
+  prometheus::Gauge& open_ = add_gauges(*registry, "open_operations", "Number of unfinished operations").Add({});
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
 
@@ -200,12 +196,10 @@ Status serve_cluster(control::Engine& engine) {
     });
   };
   // A command asks for the status to learn whether this process runs.
-  const auto admin_handler = [&engine, forwarded = handler("admin", serve_admin)](const http::Request& request) {
-    return request.path == std::vector<std::string>{"status"} ? serve_admin(engine, request) : forwarded(request);
+  const auto admin_handler = [forwarded = handler("admin", serve_admin)](const http::Request& request) {
+    return request.path == std::vector<std::string>{"status"} ? http::Response{200, "{}"} : forwarded(request);
   };
-  const auto make_error = [](int code, const std::string& message) {
-    return http::Response{code, json_text({{"code", ""}, {"message", message}})};
-  };
+  const auto make_error = [](int code, const std::string& message) { return refusal_response(code, message); };
   const http::Limits limits{.max_connections = 2 * kRequestThreads, .max_workers = kRequestThreads};
   // The leader authenticates the sender of a large body, and the node that receives the body counts its memory.
   LargeBodyBudget body_budget;
@@ -220,9 +214,7 @@ Status serve_cluster(control::Engine& engine) {
       if (checked.status != 200) return std::unexpected(checked);
       const Result<std::shared_ptr<void>> reserved = body_budget.reserve(checked.body, bytes);
       if (reserved) return *reserved;
-      http::Response busy = make_error(429, control::public_text(reserved.error()));
-      busy.headers.emplace_back("Retry-After", "1");
-      return std::unexpected(busy);
+      return std::unexpected(refusal_response(429, control::public_text(reserved.error()), {{"Retry-After", "1"}}));
     };
     return options;
   };

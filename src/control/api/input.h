@@ -28,10 +28,14 @@ T or_throw(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return *std::move(result);
 }
 
+// Throws an error about the caller's own input, which control::make_public() lets the caller read.
+inline void or_reject(Status status) { or_throw(control::make_public(std::move(status))); }
+
 // A view of one field in a JSON value, which must outlive the view. Null counts as absent. A value of the wrong type is
 // rejected as invalid, and the error names its path.
 class Input {
  public:
+  Input() = default;  // An absent field.
   Input(const json* value, std::string path) : value_(value), path_(std::move(path)) {}
 
   Input operator[](const std::string& field) const;
@@ -46,6 +50,8 @@ class Input {
   double number(double min, double max, double default_value) const;
   int64_t integer(int64_t min, int64_t max, int64_t default_value) const;
   state::UnixMillis time(state::UnixMillis default_value = 0) const;
+  // Like time(), but an explicit null gives 0, which means "never".
+  state::UnixMillis expiry(state::UnixMillis default_value) const { return is_null() ? 0 : time(default_value); }
   // Returns the value, which must be one of `words`. Defaults to the first word.
   std::string one_of(std::initializer_list<std::string_view> words) const;
   std::vector<Input> items(size_t count_max) const;
@@ -59,7 +65,7 @@ class Input {
   [[noreturn]] void reject(std::string_view problem, std::string hint = "") const;
 
  private:
-  const json* value_;
+  const json* value_ = nullptr;
   std::string path_;
 };
 

@@ -35,23 +35,22 @@ constexpr const char* kIsSuperuserQuery =
     "SELECT FROM pg_catalog.pg_roles WHERE rolsuper AND pg_catalog.pg_has_role(session_user, oid, 'MEMBER')";
 
 // Applies the proxy's rules for a login, because the tools connect to the compute's socket directly.
-void check_route_admits(const state::Cluster& cluster, const json& login, const std::string& peer) {
-  const Result<std::string> text = read_text_file(cluster.dir() / wire::kRoutesDir / (login.value("id", "") + ".json"));
+void check_route_admits(const state::Cluster& cluster, const people::SqlLogin& login, const std::string& peer) {
+  const Result<std::string> text = read_text_file(cluster.dir() / wire::kRoutesDir / (login.id + ".json"));
   if (!text) reject_request(kNotAllowed, "the branch has no endpoint", "Create one first.");
   const wire::Route route = or_throw(wire::parse_route(*text));
   const Result<wire::IpRange> address = wire::parse_ip_range(peer);
   if (!route.allowed_ips.empty() && !(address && route.allows(address->first)))
     reject_request(kPermissionDenied, "your address is not in the project's list of allowed addresses");
   if (route.disabled) reject_request(kNotAllowed, "the branch's endpoint is disabled");
-  if (route.tokens.passwords.contains(login.value("role", "")))
+  if (route.tokens.passwords.contains(login.role))
     reject_request(kPermissionDenied, "this role accepts only logins with a token", "Choose another role.");
 }
 
-state::Endpoint wake_for_login(state::Cluster& cluster, const json& login) {
-  const std::string id = login.value("id", "");
-  const std::string name = id.starts_with("br-")
-                               ? or_throw(control::wake_point_in_time(cluster, id, {login.value("lsn", ""), ""}))
-                               : or_throw(control::find_endpoint_by_id(cluster, id)).name;
+state::Endpoint wake_for_login(state::Cluster& cluster, const people::SqlLogin& login) {
+  const std::string& id = login.id;
+  const std::string name = id.starts_with("br-") ? or_throw(control::wake_point_in_time(cluster, id, {login.lsn, ""}))
+                                                 : or_throw(control::find_endpoint_by_id(cluster, id)).name;
   or_throw(control::wake_endpoint(cluster, name));
   return or_throw(control::find_endpoint(cluster, name));
 }
@@ -66,19 +65,19 @@ Result<Fd> connect_to_socket(const std::shared_ptr<const control::SocketDir>& so
 }
 
 // Returns kInvalid, with a message for the caller, if another attempt would not help.
-Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const json& login) {
+Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const people::SqlLogin& login) {
   const state::Endpoint endpoint = wake_for_login(cluster, login);
   HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
   // A point-in-time endpoint needs no password. Someone who may only read can control it, and could use the proof of
   // the password to log in to the primary.
-  const std::string password = endpoint.is_point_in_time ? "" : login.value("password", "");
-  const bool may_only_read = login.value("hides_secrets", "") == "on", is_isolated = cluster.config.isolation.enabled;
+  const std::string password = endpoint.is_point_in_time ? "" : login.password;
+  const bool may_only_read = login.hides_secrets, is_isolated = cluster.config.isolation.enabled;
   const auto connect = std::bind_front(
       connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)), state::socket_port(endpoint));
   const auto log_in_as = [&](const std::string& role) {
-    return mcp::SqlSession::log_in(connect, {role, login.value("database", ""), password, may_only_read});
+    return mcp::SqlSession::log_in(connect, {role, login.database, password, may_only_read});
   };
-  HELIUM_ASSIGN(mcp::SqlSession session, log_in_as(login.value("role", "")));
+  HELIUM_ASSIGN(mcp::SqlSession session, log_in_as(login.role));
   if (is_isolated && !may_only_read) return session;  // A superuser can reach only its own branch.
   HELIUM_ASSIGN(const mcp::SqlResults found, session.run(kIsSuperuserQuery, std::nullopt, std::chrono::seconds(10)));
   if (found.statements.size() != 1 || !found.error.is_null())
@@ -155,9 +154,8 @@ class ApiBackend final : public mcp::Backend {
   mcp::SqlSession open_session(const std::string& ticket) override {
     try {
       const std::shared_ptr<state::Cluster> cluster = or_throw(engine_.borrow_cluster());
-      const json body{{"ticket", ticket}};
-      Call call{{engine_, *cluster, {}, {}, {nullptr, ""}, {&body, ""}}};
-      const json login = redeem_sql_ticket(call);
+      Call call{{engine_, *cluster}};
+      const people::SqlLogin login = redeem_sql_ticket(call, ticket);
       check_route_admits(*cluster, login, request_.peer);
       // The endpoint may suspend between its wake and the login.
       for (int attempt = 1;; ++attempt, std::this_thread::sleep_for(std::chrono::milliseconds(300))) {
@@ -201,17 +199,13 @@ class ApiBackend final : public mcp::Backend {
   mcp::StatementLog& statements_;
 };
 
-http::Response mcp_refusal(int status, const std::string& message, const char* header, const char* value) {
-  return {.status = status, .body = json_text({{"code", ""}, {"message", message}}), .headers = {{header, value}}};
-}
-
 }  // namespace
 
 http::Response serve_mcp(control::Engine& engine, const http::Request& request, ServeApi serve) {
-  if (request.method != "POST") return mcp_refusal(405, "this MCP server accepts only POST", "Allow", "POST");
+  if (request.method != "POST") return refusal_response(405, "this MCP server accepts only POST", {{"Allow", "POST"}});
   // The protocol requires this check, against DNS rebinding.
   if (!request.header("origin").empty())
-    return {403, json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
+    return refusal_response(403, "this MCP server does not accept requests from web pages");
   // The log begins with the first request, because until then another control node may have served the tools.
   static mcp::StatementLog statements(state::unix_millis());
   ApiBackend backend(serve, engine, request, statements);
@@ -222,7 +216,7 @@ http::Response serve_mcp(control::Engine& engine, const http::Request& request, 
   static control::RequestShares shares(kMcpThreads, kMcpRequestsPerKey);
   // The key's secret follows "Bearer ", whose case may vary.
   const auto slot = shares.acquire(control::uuid_from_seed(request.header("authorization").substr(7)));
-  if (!slot) return mcp_refusal(429, control::public_text(slot.error()), "Retry-After", "1");
+  if (!slot) return refusal_response(429, control::public_text(slot.error()), {{"Retry-After", "1"}});
   return mcp::serve_message(request, mcp::all_tools(), backend);
 }
 

@@ -5,7 +5,6 @@
 #include "control/api/access/authorize.h"
 #include "control/api/call_context.h"
 #include "control/api/connection_strings.h"
-#include "control/api/handlers/protection.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/computes/node_calls.h"
@@ -15,6 +14,7 @@
 #include "common/state/error_codes.h"
 #include "common/state/log_limiter.h"
 #include "control/store/history_timelines.h"
+#include "common/auth/scram.h"
 
 namespace helium::api {
 namespace {
@@ -88,6 +88,35 @@ json resources_view(const state::Endpoint& endpoint, const control::UnitMeter::S
           {"memory_limit_bytes", usage.limit_bytes},
           {"oom_kills", usage.oom_kills},
           {"pending_restart", sample.group.at_start != units}};
+}
+
+// Checks a password against a verifier, because setting the same password again in SQL gives a different verifier. The
+// number of iterations is bounded because SQL can choose it.
+bool matches_verifier(const std::string& password, const std::string& text) {
+  const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(text);
+  return verifier && verifier->iterations <= 25 * auth::kScramIterations && auth::check_password(*verifier, password);
+}
+
+// Fails if the caller is not an admin and the password is also valid on a protected branch. A branch shares passwords
+// with a protected one if it was created before the protection was set (docs/decisions/0025-tenant-boundaries.md).
+Status check_password_not_protected(Call& call, const std::string& name, const control::Role& role,
+                                    const std::string& password) {
+  if (is_authorized(call, Permission::kAllProjects)) return {};
+  const state::TenantConfig& tenant = call.project();
+  for (const state::TimelineConfig& timeline : tenant.timelines) {
+    if (!timeline.branch.is_protected) continue;
+    HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(call.cluster, timeline.id));
+    // Compare verifiers regardless of the role's name, because a role that was renamed in SQL keeps its verifier.
+    const auto has_password = [&](const auto& other) {
+      return other.second.verifier == role.verifier ||
+             (other.first == name && matches_verifier(password, other.second.verifier));
+    };
+    if (std::ranges::none_of(catalog.roles, has_password)) continue;
+    return fail(kPermissionDenied,
+                fmt::format("role '{}' has the same password on the protected branch '{}'", name, timeline.branch_name),
+                advice_for_non_admin(!call.key.project.empty()) + ", or reset the password on this branch.");
+  }
+  return {};
 }
 
 }  // namespace
@@ -295,6 +324,23 @@ json connection_view(const Call& call, const state::Endpoint& endpoint, const st
             {"host", host},
             {"pooler_host", pooler_host},
             {"port", proxy.listen.port}}}};
+}
+
+json user_view(const people::User& user, const std::vector<people::Organization>& organizations) {
+  json view{{"id", user.id},
+            {"email", user.email},
+            {"name", user.name},
+            {"is_operator", user.is_operator},
+            {"is_sso", user.is_sso()},
+            {"has_password", !user.password_hash.empty()},
+            {"created_at", rfc3339(user.created_at)},
+            {"organizations", json::array()}};
+  if (user.signed_in_at != 0) view["last_sign_in_at"] = rfc3339(user.signed_in_at);
+  for (const people::Organization& each : organizations) {
+    if (const std::optional<people::Role> role = user.role_in(each.id))
+      view["organizations"].push_back({{"id", each.id}, {"name", each.name}, {"role", *role}});
+  }
+  return view;
 }
 
 }  // namespace helium::api

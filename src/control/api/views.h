@@ -16,6 +16,8 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
 inline json branch_view(Call& call, const state::TimelineConfig& timeline) {
   return branch_views(call, {&timeline})[0];
 }
+// Lists the user's role in each of `organizations` in which the user has one.
+json user_view(const people::User& user, const std::vector<people::Organization>& organizations);
 json annotation_view(const state::Branch& branch);
 json endpoint_views(Call& call, const std::vector<state::Endpoint>& endpoints);
 json operation_view(const control::Operation& operation);
@@ -26,6 +28,14 @@ json database_view(const state::TimelineConfig& timeline, const std::string& nam
 // Returns {"roles": […], "databases": […]}.
 json catalog_view(const state::TimelineConfig& timeline, const control::Catalog& catalog);
 
+// Returns an array with `view(element)` for each element.
+json views_of(const auto& elements, const auto& view) {
+  json views = json::array();
+  for (const auto& each : elements) views.push_back(view(each));
+  return views;
+}
+
+inline json operations_response(Call& call) { return {{"operations", json::array({operation_view(call.operation)})}}; }
 // Returns {field: view, "operations": [the call's operation]}.
 json with_operation(const Call& call, const char* field, json view);
 // Returns the endpoints that the call's operation creates or changes, even if it has not reached those steps yet.

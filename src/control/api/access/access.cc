@@ -77,13 +77,6 @@ control::ApiKey authenticate_again(const state::Cluster& cluster, const std::str
   reject_request(kUnauthenticated, "the API key was revoked or has expired");
 }
 
-people::Organization path_organization(const Call& call) {
-  for (const people::Organization& each : visible_organizations(call)) {
-    if (each.id == call.path.at("organization")) return each;
-  }
-  reject_request(kObjectNotFound, "organization not found");
-}
-
 std::string choose_organization(const Call& call, const Input& requested) {
   std::vector<people::Organization> candidates = visible_organizations(call);
   if (requested) std::erase_if(candidates, [&](const auto& each) { return each.id != requested.text(); });

@@ -19,8 +19,6 @@ inline control::ApiKey command_line_key() { return {.name = "operator", .belongs
 // Returns the key that represents a user's console session.
 inline control::ApiKey session_key(const people::User& user) { return {.name = user.label(), .user = user.id}; }
 
-// Returns the organization that the path names.
-people::Organization path_organization(const Call& call);
 // Returns the id of the organization for a new project: `requested`, or else the first in which the caller may create
 // one.
 std::string choose_organization(const Call& call, const Input& requested);

@@ -20,10 +20,8 @@ people::AuditEntry audit_entry(const CallContext& call, const char* kind) {
   entry.details.insert(call.path.begin(), call.path.end());
   entry.details.erase("project");
   entry.details["request_id"] = call.request.id;
-  const TenantId project = call.path.contains("project") ? parse_tenant_id(call.path.at("project")).value_or(TenantId())
-                                                         : call.operation.tenant;
-  if (const state::TenantConfig* tenant = call.cluster.config.find_tenant(project)) {
-    entry.project = to_string(project);
+  if (const state::TenantConfig* tenant = call.unchecked_project()) {
+    entry.project = to_string(tenant->id);
     entry.organizations = {people::organization_of(tenant->project)};
   } else if (const auto named = entry.details.extract("organization")) {
     entry.organizations = {named.mapped().substr(0, 64)};

@@ -23,49 +23,35 @@ constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] =
     {"GET", "P"},
     {"GET", "P/operations"},
     {"GET", "P/operations/:operation"},
-    {"GET", "P/branches"},
+    {"GET POST", "P/branches"},
     {"GET", "P/branches/count"},
-    {"POST", "P/branches"},
-    {"GET", "B"},
-    {"PATCH", "B"},
-    {"DELETE", "B"},
-    {"GET", "P/endpoints"},
+    {"GET PATCH DELETE", "B"},
+    {"GET POST", "P/endpoints"},
     {"GET", "B/endpoints"},
-    {"POST", "P/endpoints"},
-    {"GET", "P/endpoints/:endpoint"},
-    {"DELETE", "P/endpoints/:endpoint"},
+    {"GET DELETE", "P/endpoints/:endpoint"},
     {"POST", "P/endpoints/:endpoint/start"},
     {"POST", "P/endpoints/:endpoint/suspend"},
     {"POST", "P/endpoints/:endpoint/restart"},
     {"GET", "P/endpoints/:endpoint/sessions"},
     {"GET", "P/endpoints/:endpoint/slow_queries"},
-    {"GET", "B/roles"},
-    {"POST", "B/roles"},
-    {"GET", "B/roles/:role"},
-    {"DELETE", "B/roles/:role"},
+    {"GET POST", "B/roles"},
+    {"GET DELETE", "B/roles/:role"},
     {"POST", "B/roles/:role/reset_password"},
     {"GET", "B/roles/:role/reveal_password"},
-    {"GET", "B/databases"},
-    {"POST", "B/databases"},
-    {"GET", "B/databases/:database"},
-    {"PATCH", "B/databases/:database"},
-    {"DELETE", "B/databases/:database"},
+    {"GET POST", "B/databases"},
+    {"GET PATCH DELETE", "B/databases/:database"},
     {"GET", "P/connection_uri"},
     {"GET", "B/schema"},
     {"GET", "B/sql_access"},
     {"POST", "B/sql_tickets"},
     {"POST", "P/diffs"},
-    {"GET", "P/diffs/:diff"},
-    {"DELETE", "P/diffs/:diff"},
+    {"GET DELETE", "P/diffs/:diff"},
     {"GET", "P/diffs/:diff/rows"},
     {"GET", "P/diffs/:diff/sql"},
     {"POST", "P/row_histories"},
-    {"GET", "P/row_histories/:row_history"},
-    {"DELETE", "P/row_histories/:row_history"},
-    {"GET", "P/merge_requests"},
-    {"POST", "P/merge_requests"},
-    {"GET", "P/merge_requests/:merge_request"},
-    {"PATCH", "P/merge_requests/:merge_request"},
+    {"GET DELETE", "P/row_histories/:row_history"},
+    {"GET POST", "P/merge_requests"},
+    {"GET PATCH", "P/merge_requests/:merge_request"},
     {"GET", "P/merge_requests/:merge_request/conflicts"},
     {"GET", "P/merge_requests/:merge_request/equal_changes"},
     {"POST", "P/merge_requests/:merge_request/update"},
@@ -88,16 +74,9 @@ bool is_address_allowed(const std::vector<std::string>& allowed_ips, const std::
   return allowed_ips.empty() || (address && wire::Route{.allowed_ips = allowed_ips}.allows(address->first));
 }
 
-// Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
-state::TenantConfig* project_of(const CallContext& call) {
-  const Result<TenantId> id =
-      call.path.contains("project") ? parse_tenant_id(call.path.at("project")) : call.operation.tenant;
-  return id ? call.cluster.config.find_tenant(*id) : nullptr;
-}
-
 // A person takes a branch away from a restricted key by removing its expiry time.
 bool is_own_branch(const CallContext& call, const std::string& branch_id) {
-  state::TenantConfig* const tenant = project_of(call);
+  state::TenantConfig* const tenant = call.unchecked_project();
   if (tenant == nullptr || std::ranges::count(created_branches(call), branch_id) == 0) return false;
   const state::TimelineConfig* timeline = control::find_branch_by_id(*tenant, branch_id);
   return timeline != nullptr && timeline->branch.expires_at != 0;
@@ -133,7 +112,7 @@ AccessFacts collect_facts(const CallContext& call, Permission permission, const 
       facts.role = role_in(call.key, call.caller, target.organization);
     return facts;
   }
-  state::TenantConfig* const tenant = project_of(call);
+  state::TenantConfig* const tenant = call.unchecked_project();
   if (tenant != nullptr || call.path.contains("project")) facts.scope = "project";
   if (tenant != nullptr) facts.role = role_in_project(call, *tenant);
   if (tenant == nullptr || target.timeline == nullptr) return facts;
@@ -147,7 +126,7 @@ AccessFacts collect_facts(const CallContext& call, Permission permission, const 
 
 // Returns the branch or snapshot that the path names, or the branch of its endpoint, or else null.
 const state::TimelineConfig* timeline_of_path(const CallContext& call) {
-  state::TenantConfig* const tenant = project_of(call);
+  state::TenantConfig* const tenant = call.unchecked_project();
   std::string id;
   for (const char* name : {"branch", "snapshot"}) {
     if (call.path.contains(name)) id = call.path.at(name);
@@ -164,8 +143,9 @@ void authorize(const CallContext& call, const Route& route) {
   if (call.path.contains("organization")) target.organization = call.path.at("organization");
   AccessFacts facts = collect_facts(call, route.permission, target);
   facts.is_get = route.method == "GET";
-  facts.is_open_to_restricted_keys =
-      std::ranges::count(kRestrictedKeyRoutes, std::pair(route.method, route.pattern)) > 0;
+  facts.is_open_to_restricted_keys = std::ranges::any_of(kRestrictedKeyRoutes, [&](const auto& each) {
+    return each.first.contains(route.method) && each.second == route.pattern;
+  });
   or_throw(decide_access(route.permission, facts));
   // Clients read the description of a restricted key's parent to find its name.
   if (call.path.contains("branch") &&

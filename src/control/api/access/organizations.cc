@@ -1,7 +1,7 @@
 // Handlers for organizations, their members and invitations, the list of all users, and the audit log.
 #include "control/api/access/access.h"
 #include "control/api/access/authorize.h"
-#include "control/api/access/user_view.h"
+#include "control/api/views.h"
 #include "control/api/call.h"
 #include "control/features/people/audit_log.h"
 #include "control/features/people/invitations.h"
@@ -21,9 +21,11 @@ json organization_view(const people::Organization& organization) {
 }
 
 json list_own_organizations(Call& call) {
-  json views = json::array();
-  for (const people::Organization& each : visible_organizations(call)) views.push_back(organization_view(each));
-  return {{"organizations", views}};
+  return {{"organizations", views_of(visible_organizations(call), organization_view)}};
+}
+
+json get_organization(Call& call) {
+  return organization_view(or_throw(people::find_organization(call.cluster, call.path["organization"])));
 }
 
 json save_organization(Call& call) {
@@ -121,17 +123,17 @@ json invite(Call& call) {
   return {{"invitations", views}};
 }
 
-json list_open_invitations(Call& call) {
-  json views = json::array();
-  for (const people::Invitation& each : or_throw(people::list_invitations(call.cluster))) {
-    if (each.organization == call.path["organization"]) views.push_back(invitation_view(each));
-  }
-  return {{"invitations", views}};
+std::vector<people::Invitation> open_invitations(Call& call) {
+  std::vector<people::Invitation> invitations = or_throw(people::list_invitations(call.cluster));
+  std::erase_if(invitations, [&](const auto& each) { return each.organization != call.path["organization"]; });
+  return invitations;
 }
 
+json list_open_invitations(Call& call) { return {{"invitations", views_of(open_invitations(call), invitation_view)}}; }
+
 json withdraw_invitation(Call& call) {
-  for (const people::Invitation& each : or_throw(people::list_invitations(call.cluster))) {
-    if (each.organization != call.path["organization"] || each.id != call.path["invitation"]) continue;
+  for (const people::Invitation& each : open_invitations(call)) {
+    if (each.id != call.path["invitation"]) continue;
     or_throw(people::remove_invitation(call.cluster, each.id));
     call.audit_details["email"] = each.email;
     return nullptr;
@@ -165,18 +167,17 @@ json audit_entry_view(const people::AuditEntry& entry) {
 }
 
 json list_audit_entries(Call& call) {
-  constexpr int64_t kCursorMax = int64_t{1} << 53;
   const std::string project = call.query["project_id"].text(), kind = call.query["kind"].text();
   const auto matches = [&](const people::AuditEntry& entry) {
     return (!call.path.contains("organization") || entry.organizations.contains(call.path["organization"])) &&
            (project.empty() || entry.project == project) && (kind.empty() || entry.kind == kind);
   };
   const Input cursor = call.query["cursor"];
-  const people::AuditPage page = or_throw(
-      people::read_audit_log(call.cluster, cursor.text().empty() ? kCursorMax : cursor.integer(0, kCursorMax, 0),
-                             call.query["limit"].integer(1, 1000, 100), matches));
-  json response{{"entries", json::array()}, {"pagination", json::object()}};
-  for (const people::AuditEntry& entry : page.entries) response["entries"].push_back(audit_entry_view(entry));
+  const people::AuditPage page = or_throw(people::read_audit_log(
+      call.cluster, cursor.text().empty() ? kJsonIntegerMax : cursor.integer(0, kJsonIntegerMax, 0),
+      call.query["limit"].integer(1, 1000, 100), matches));
+  json response{{"entries", views_of(page.entries, audit_entry_view)}, {"pagination", json::object()}};
+
   if (page.next_below != 0) response["pagination"]["cursor"] = std::to_string(page.next_below);
   return response;
 }
@@ -188,8 +189,7 @@ Routes organization_routes() {
   return {
       {"GET", "users/me/organizations", kRead, list_own_organizations},
       {"POST", "organizations", kOperator, save_organization, nullptr, 201},
-      {"GET", "organizations/:organization", kRead,
-       [](Call& call) { return organization_view(path_organization(call)); }},
+      {"GET", "organizations/:organization", kRead, get_organization},
       {"PATCH", "organizations/:organization", kPeople, save_organization},
       {"DELETE", "organizations/:organization", kOperator, delete_organization, nullptr, 204},
       {"GET", "organizations/:organization/members", kAccount, list_members},

@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-#include "control/api/access/caller.h"
+#include "control/api/call_context.h"
 
 namespace helium::api {
 namespace {

@@ -76,34 +76,25 @@ json cluster_operation_views(const state::Cluster& cluster) {
   std::ranges::sort(operations, std::greater(),
                     [](const auto& each) { return std::pair(each.is_open(), each.created_at); });
   operations.resize(std::min<size_t>(operations.size(), 50));
-  json views = json::array();
-  for (const control::Operation& each : operations) views.push_back(operation_view(each));
-  return views;
+  return views_of(operations, operation_view);
 }
 
-json node_views(const controller::NodeOverview& overview) {
-  json views = json::array();
-  for (const controller::NodeSummary& each : overview.nodes) {
-    views.push_back({{"name", each.config.name},
-                     {"address", each.config.host},
-                     {"zone", each.config.zone},
-                     {"roles", state::format_node_roles(each.config.roles)},
-                     {"health", each.health},
-                     {"is_draining", each.config.status == state::NodeStatus::kDraining},
-                     {"is_leader", each.is_leader},
-                     {"release", each.release()},
-                     {"timelines", each.placement.timelines},
-                     {"tenants", each.placement.tenants},
-                     {"endpoints", each.placement.endpoints}});
-  }
-  return views;
+json node_view(const controller::NodeSummary& summary) {
+  return {{"name", summary.config.name},
+          {"address", summary.config.host},
+          {"zone", summary.config.zone},
+          {"roles", state::format_node_roles(summary.config.roles)},
+          {"health", summary.health},
+          {"is_draining", summary.config.status == state::NodeStatus::kDraining},
+          {"is_leader", summary.is_leader},
+          {"release", summary.release()},
+          {"timelines", summary.placement.timelines},
+          {"tenants", summary.placement.tenants},
+          {"endpoints", summary.placement.endpoints}};
 }
 
-json node_finding_views(const controller::NodeOverview& overview) {
-  json views = json::array();
-  for (const controller::NodeFinding& each : overview.findings)
-    views.push_back({{"is_problem", each.is_problem}, {"text", each.text}});
-  return views;
+json node_finding_view(const controller::NodeFinding& finding) {
+  return {{"is_problem", finding.is_problem}, {"text", finding.text}};
 }
 
 json describe_cluster(Call& call) {
@@ -112,8 +103,8 @@ json describe_cluster(Call& call) {
   return {{"id", call.cluster.config.cluster_id},
           {"version", HELIUM_VERSION},
           {"daemons", daemon_views(call.cluster, health)},
-          {"nodes", node_views(overview)},
-          {"node_findings", node_finding_views(overview)},
+          {"nodes", views_of(overview.nodes, node_view)},
+          {"node_findings", views_of(overview.findings, node_finding_view)},
           {"redundancy", redundancy_view(health)},
           {"recovery_point", recovery_point_view(call.cluster)},
           {"operations", cluster_operation_views(call.cluster)}};

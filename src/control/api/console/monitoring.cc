@@ -17,6 +17,11 @@
 #include "common/state/endpoint.h"
 
 namespace helium::api {
+
+// The agent reports these numbers under the same names.
+HELIUM_FIELD_LIST(EndpointSample, connections, active_connections, lag_bytes, commits, rollbacks, rows_written,
+                  buffer_hits, buffer_misses, cache_hits, cache_misses)
+
 namespace {
 
 constexpr std::chrono::seconds kStatisticsTimeout{3};
@@ -46,24 +51,14 @@ class EndpointSampler {
     if (now - last.time < kSampleSpacingSeconds) return;
     const std::optional<json> counters = fetch_statistics(cluster, endpoint, "counters").value_or(std::nullopt);
     if (!counters) return;
-    const auto number = [&](const char* name) -> std::optional<double> {
-      if (!counters->contains(name) || !counters->at(name).is_number()) return std::nullopt;
-      return counters->at(name).get<double>();
+    EndpointSample sample{.time = now, .logical_bytes = last.logical_bytes};
+    const auto read_number = [&](const char* name, auto& value) {
+      if (counters->contains(name) && counters->at(name).is_number()) value = counters->at(name).get<double>();
     };
-    const auto count = [&](const char* name) { return number(name).value_or(0); };
-    EndpointSample sample{.time = now,
-                          .started_at = static_cast<int64_t>(std::clamp(count("started_at"), 0.0, 1e15)),
-                          .connections = count("connections"),
-                          .active_connections = count("active_connections"),
-                          .lag_bytes = number("lag_bytes"),
-                          .logical_bytes = last.logical_bytes,
-                          .commits = count("commits"),
-                          .rollbacks = count("rollbacks"),
-                          .rows_written = count("rows_written"),
-                          .buffer_hits = count("buffer_hits"),
-                          .buffer_misses = count("buffer_misses"),
-                          .cache_hits = count("cache_hits"),
-                          .cache_misses = count("cache_misses")};
+    visit_fields(sample, read_number);
+    double started_at = 0;
+    read_number("started_at", started_at);
+    sample.started_at = static_cast<int64_t>(std::clamp(started_at, 0.0, 1e15));
     if (now / 60 != last.time / 60) {  // The pageserver lists all relations for this, so request it once a minute.
       const auto size = clients::call_pageserver(cluster.config, "GET",
                                                  clients::timeline_path({endpoint.tenant, endpoint.timeline}) + "/size",
@@ -140,10 +135,6 @@ void enable_slow_queries(Call& call) {
       call, [](const control::Catalog&) { return std::vector<control::CatalogChange>{{"put_statements_function"}}; });
 }
 
-json enabled_slow_queries_response(Call& call) {
-  return {{"operations", json::array({operation_view(call.operation)})}};
-}
-
 }  // namespace
 
 void sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
@@ -167,8 +158,7 @@ Routes monitoring_routes() {
       {"GET", "P/endpoints/:endpoint/metrics", kRead, endpoint_metrics},
       {"GET", "P/endpoints/:endpoint/sessions", kPasswords, list_sessions},
       {"GET", "P/endpoints/:endpoint/slow_queries", kPasswords, list_slow_queries},
-      {"POST", "P/endpoints/:endpoint/slow_queries/enable", kAllProjects, enabled_slow_queries_response,
-       enable_slow_queries},
+      {"POST", "P/endpoints/:endpoint/slow_queries/enable", kAllProjects, operations_response, enable_slow_queries},
   };
 }
 

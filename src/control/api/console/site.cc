@@ -7,15 +7,12 @@
 #include "control/api/api.h"
 #include "control/api/mcp_backend.h"
 #include "control/store/documents.h"
+#include "control/api/admission.h"
 
 namespace helium::api {
 namespace {
 
 std::map<std::string_view, std::string_view> console_files;
-
-http::Response site_error(int status, std::string_view message) {
-  return {status, json_text({{"code", ""}, {"message", message}})};
-}
 
 std::string content_type_of(const std::string& path) {
   const std::map<std::string, std::string> types{{".html", "text/html; charset=utf-8"},
@@ -44,10 +41,10 @@ std::optional<http::Response> find_console_file(const std::string& path) {
 
 // Every path that is not a file gets index.html, because the console keeps its view in the URL.
 http::Response serve_console_file(const http::Request& request) {
-  if (request.method != "GET" && request.method != "HEAD") return site_error(405, "this path accepts only GET");
+  if (request.method != "GET" && request.method != "HEAD") return refusal_response(405, "this path accepts only GET");
   const std::string path = fmt::format("{}", fmt::join(request.path, "/"));
-  if (path.starts_with("assets/")) return find_console_file(path).value_or(site_error(404, "file not found"));
-  return find_console_file("index.html").value_or(site_error(404, "this program was built without the console"));
+  if (path.starts_with("assets/")) return find_console_file(path).value_or(refusal_response(404, "file not found"));
+  return find_console_file("index.html").value_or(refusal_response(404, "this program was built without the console"));
 }
 
 }  // namespace
@@ -78,13 +75,13 @@ bool is_console_host(std::string_view host_header, const std::string& domain) {
 http::Response serve_console(control::Engine& engine, const http::Request& forwarded) {
   const std::string host = forwarded.header("host");
   if (const auto cluster = engine.borrow_cluster(); !cluster)
-    return site_error(503, "the server cannot read its state");
+    return refusal_response(503, "the server cannot read its state");
   else if (!is_console_host(host, (*cluster)->config.proxy.domain))
-    return site_error(421, "the console is not served under this host name");
+    return refusal_response(421, "the console is not served under this host name");
   const bool is_https = forwarded.header("x-forwarded-proto") == "https";
   const std::string origin = (is_https ? "https://" : "http://") + host;
   if (const std::string sender = forwarded.header("origin"); !sender.empty() && sender != origin)
-    return site_error(403, "requests from other web sites are not accepted");
+    return refusal_response(403, "requests from other web sites are not accepted");
 
   http::Request request = forwarded;
   request.peer = forwarded.header("x-forwarded-for");

@@ -29,9 +29,8 @@ control::Catalog known_catalog(Call& call) {
 }
 
 json connection_parts(Call& call) {
-  const std::vector<state::Endpoint> endpoints = call.endpoints_of(call.branch());
-  const state::Endpoint* primary = state::primary_among(endpoints, call.branch().id);
-  if (primary == nullptr) return nullptr;
+  const std::optional<state::Endpoint> primary = call.find_primary(call.branch());
+  if (!primary) return nullptr;
   json parts = connection_view(call, *primary, "", "", "")["connection_parameters"];
   for (const char* name : {"database", "role", "password"}) parts.erase(name);
   parts["endpoint_id"] = primary->id();
@@ -75,12 +74,11 @@ json describe_sql_access(Call& call) {
 bool choose_compute(Call& call, people::SqlLogin& login) {
   const Input endpoint_id = call.body["endpoint_id"], lsn = call.body["lsn"], time = call.body["timestamp"];
   const state::TimelineConfig& branch = call.branch();
-  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
+  const clients::PointInTime moment = read_point_in_time(lsn, time);
   if (lsn && !parse_lsn(lsn.text())) lsn.reject("must be an LSN such as 0/16F9A00");
-  time.time();  // Rejects a value that is not RFC 3339.
   login.id = branch.branch.id;
-  login.lsn = lsn.text();
-  login.timestamp = time.text();
+  login.lsn = moment.lsn;
+  login.timestamp = moment.time;
   if (lsn || time) return true;
 
   const state::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
@@ -125,19 +123,6 @@ std::string encode_grant(Call& call, bool is_read_only) {
                    {"branch", call.path["branch"]},
                    {"read_only", is_read_only}};
   return auth::to_base64(as_bytes(json_text(grant)), auth::Base64::kUrl);
-}
-
-// Throws unless the caller whom the grant names would still get its ticket.
-void check_grant(Call& call, const std::string& encoded) {
-  const Bytes text = auth::from_base64(encoded, auth::Base64::kUrl).value_or(Bytes());
-  const json fields = parse_body(as_text(text));
-  const Input grant(&fields, "grant");
-  call.key = authenticate_again(call.cluster, grant["session"].text(),
-                                grant["key"].required().integer(0, int64_t{1} << 53, 0), call.caller);
-  call.path = {{"project", grant["project"].required().text()}, {"branch", grant["branch"].required().text()}};
-  authorize(call, Route{.method = "POST", .pattern = "B/sql_tickets", .permission = Permission::kAnyWriter});
-  authorize(call, Permission::kCopyBranch, {.timeline = &call.branch()});
-  if (!grant["read_only"].flag()) authorize(call, Permission::kChange, {.timeline = &call.branch()});
 }
 
 json issue_sql_ticket(Call& call) {
@@ -197,21 +182,24 @@ json editor_role_response(Call& call) {
 
 }  // namespace
 
-json redeem_sql_ticket(Call& call) {
-  const std::optional<people::SqlLogin> login = issued_tickets.redeem(call.body["ticket"].text());
-  if (!login) reject_request(kObjectNotFound, "the ticket is unknown, was already used or has expired");
-  check_grant(call, login->grant);
-  return {{"id", login->id},
-          {"lsn", login->lsn},
-          {"timestamp", login->timestamp},
-          {"role", login->role},
-          {"database", login->database},
-          {"password", login->password},
-          {"grant", login->grant},
-          {"hides_secrets", login->hides_secrets ? "on" : "off"}};
+void check_sql_grant(Call& call, const std::string& encoded) {
+  const Bytes text = auth::from_base64(encoded, auth::Base64::kUrl).value_or(Bytes());
+  const json fields = parse_body(as_text(text));
+  const Input grant(&fields, "grant");
+  call.key = authenticate_again(call.cluster, grant["session"].text(),
+                                grant["key"].required().integer(0, kJsonIntegerMax, 0), call.caller);
+  call.path = {{"project", grant["project"].required().text()}, {"branch", grant["branch"].required().text()}};
+  authorize(call, Route{.method = "POST", .pattern = "B/sql_tickets", .permission = Permission::kAnyWriter});
+  authorize(call, Permission::kCopyBranch, {.timeline = &call.branch()});
+  if (!grant["read_only"].flag()) authorize(call, Permission::kChange, {.timeline = &call.branch()});
 }
 
-void recheck_sql_grant(Call& call) { check_grant(call, call.body["grant"].required().text()); }
+people::SqlLogin redeem_sql_ticket(Call& call, const std::string& ticket) {
+  const std::optional<people::SqlLogin> login = issued_tickets.redeem(ticket);
+  if (!login) reject_request(kObjectNotFound, "the ticket is unknown, was already used or has expired");
+  check_sql_grant(call, login->grant);
+  return *login;
+}
 
 Routes sql_access_routes() {
   using enum Permission;

@@ -2,13 +2,13 @@
 #pragma once
 
 #include "control/api/call.h"
+#include "control/features/people/sql_tickets.h"
 
 namespace helium::api {
 
-// Returns the response to the proxy's POST /redeem (docs/protocols/proxy.md). Throws kObjectNotFound if the ticket is
-// unknown, used or expired, and otherwise like recheck_sql_grant().
-json redeem_sql_ticket(Call& call);
-// Serves the proxy's POST /recheck. Throws if the caller who got the ticket of an open session would not get it now.
-void recheck_sql_grant(Call& call);
+// Throws kObjectNotFound if the ticket is unknown, used or expired, and otherwise like check_sql_grant().
+people::SqlLogin redeem_sql_ticket(Call& call, const std::string& ticket);
+// Throws if the caller who got the ticket with this SqlLogin::grant would not get it now.
+void check_sql_grant(Call& call, const std::string& encoded);
 
 }  // namespace helium::api

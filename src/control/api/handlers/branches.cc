@@ -3,7 +3,6 @@
 #include "control/api/access/authorize.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/call.h"
-#include "control/api/handlers/copies.h"
 #include "control/api/merges/id_reservation.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
@@ -71,24 +70,13 @@ json get_branch(Call& call) {
   return {{"branch", view}, {"annotation", annotation_view(timeline.branch)}};
 }
 
-void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input,
-                         state::Instant now) {
-  const state::UnixMillis expires_at =
-      input["expires_at"].is_null() ? 0 : input["expires_at"].time(timeline.branch.expires_at);
-  or_throw(control::make_public(control::rename_branch(tenant, timeline, input["name"].text(timeline.branch_name))));
-  or_throw(control::make_public(
-      control::set_lifetime(tenant, timeline, input["protected"].flag(timeline.branch.is_protected), expires_at, now)));
-  timeline.branch.updated_at = now.at;
-}
-
 void submit_branch_creation(Call& call) {
   const Input input = call.body["branch"];
   check_restricted_branch_options(call, input);
   if (input["init_source"].one_of({"parent-data", "schema-only"}) == "schema-only")
     return submit_schema_only_branch(call);
   input["archived"].reject_if_set();
-  const json annotation = call.body["annotation_value"].string_map();
-  if (json_text(annotation).size() > 4096) call.body["annotation_value"].reject("must not be larger than 4096 bytes");
+  const json annotation = read_annotation(call.body["annotation_value"]);
   const state::TimelineConfig& parent = call.key.is_restricted() ? branch_or_key_parent(call, call.key.branches_of)
                                         : input["parent_id"]     ? call.branch(input["parent_id"].text())
                                                                  : control::default_branch(call.project());
@@ -114,42 +102,34 @@ json changed_branch_response(Call& call) {
   return timeline == nullptr ? json() : with_operation(call, "branch", branch_view(call, *timeline));
 }
 
-void update_branch(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    operation.shares = {operation.branch_id = call.branch().branch.id};
-    state::TimelineConfig& timeline = call.branch();
-    read_branch_options(call.project(), timeline, call.body["branch"].required(), now);
-    check_restricted_lifetime(call, timeline.branch, now.at);
-  });
+void update_branch(Call& call, control::Operation& operation, state::Instant now) {
+  operation.shares = {operation.branch_id = call.branch().branch.id};
+  state::TimelineConfig& timeline = call.branch();
+  read_branch_options(call.project(), timeline, call.body["branch"].required(), now);
+  check_restricted_lifetime(call, timeline.branch, now.at);
 }
 
-void make_default(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    operation.shares = {operation.branch_id = call.branch().branch.id};
-    // If the current default branch is protected, only an owner key may choose another one, because that redirects the
-    // protected branch's clients to the new default.
-    authorize(call, Permission::kChange, {.timeline = &control::default_branch(call.project())});
-    or_throw(control::set_default_branch(call.project(), call.branch()));
-  });
+void make_default(Call& call, control::Operation& operation, state::Instant) {
+  operation.shares = {operation.branch_id = call.branch().branch.id};
+  // If the current default branch is protected, only an owner key may choose another one, because that redirects the
+  // protected branch's clients to the new default.
+  authorize(call, Permission::kChange, {.timeline = &control::default_branch(call.project())});
+  or_throw(control::set_default_branch(call.project(), call.branch()));
 }
 
-void delete_branch(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    const bool is_permanent = call.query["hard_delete"].flag();
-    state::TimelineConfig& timeline = is_permanent ? call.any_branch(call.path["branch"]) : call.branch();
-    control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline.id});
-    or_throw(control::plan_deletion(call.project(), operation, timeline, now));
-    timeline.branch.is_purging = is_permanent;
-  });
+void delete_branch(Call& call, control::Operation& operation, state::Instant now) {
+  const bool is_permanent = call.query["hard_delete"].flag();
+  state::TimelineConfig& timeline = is_permanent ? call.any_branch(call.path["branch"]) : call.branch();
+  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline.id});
+  or_throw(control::plan_deletion(call.project(), operation, timeline, now));
+  timeline.branch.is_purging = is_permanent;
 }
 
-void recover_branch(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    state::TimelineConfig& timeline = call.any_branch(call.path["branch"]);
-    if (timeline.branch.is_snapshot()) reject_request(kObjectNotFound, "branch not found");
-    or_throw(control::plan_recovery(call.project(), operation, timeline));
-    or_throw(control::recover_endpoints(call.cluster, {operation.tenant, timeline.id}, operation));
-  });
+void recover_branch(Call& call, control::Operation& operation, state::Instant) {
+  state::TimelineConfig& timeline = call.any_branch(call.path["branch"]);
+  if (timeline.branch.is_snapshot()) reject_request(kObjectNotFound, "branch not found");
+  or_throw(control::plan_recovery(call.project(), operation, timeline));
+  or_throw(control::recover_endpoints(call.cluster, {operation.tenant, timeline.id}, operation));
 }
 
 json recovered_branch_response(Call& call) {
@@ -170,8 +150,8 @@ void restore_branch(Call& call) {
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
     const TimelineId target = call.branch().id;
-    or_throw(control::make_public(control::plan_restore(call.project(), operation, target, source.spec,
-                                                        call.body["preserve_under_name"].text(), now)));
+    or_reject(control::plan_restore(call.project(), operation, target, source.spec,
+                                    call.body["preserve_under_name"].text(), now));
     initialize_new_timeline(call, source, target);
   });
 }
@@ -181,9 +161,8 @@ void restore_branch(Call& call) {
 // may get such a password only if PostgreSQL confirms that it is still current. If the primary cannot start, the new
 // branch does not get the stored password.
 void wake_to_check_passwords(Call& call, const state::TimelineConfig& ancestor) {
-  const std::vector<state::Endpoint> endpoints = call.endpoints_of(ancestor);
-  const state::Endpoint* primary = state::primary_among(endpoints, ancestor.id);
-  if (primary == nullptr) return;
+  const std::optional<state::Endpoint> primary = call.find_primary(ancestor);
+  if (!primary) return;
   // Use a second Cluster, because a start reloads the configuration that the caller holds references into.
   state::Cluster other = or_throw(state::Cluster::open());
   (void)control::wake_endpoint(other, primary->name);
@@ -191,10 +170,30 @@ void wake_to_check_passwords(Call& call, const state::TimelineConfig& ancestor) 
 
 }  // namespace
 
-BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time) {
+void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input,
+                         state::Instant now) {
+  const state::UnixMillis expires_at = input["expires_at"].expiry(timeline.branch.expires_at);
+  or_reject(control::rename_branch(tenant, timeline, input["name"].text(timeline.branch_name)));
+  or_reject(
+      control::set_lifetime(tenant, timeline, input["protected"].flag(timeline.branch.is_protected), expires_at, now));
+  timeline.branch.updated_at = now.at;
+}
+
+json read_annotation(const Input& input) {
+  const json annotation = input.string_map();
+  if (json_text(annotation).size() > 4096) input.reject("must not be larger than 4096 bytes");
+  return annotation;
+}
+
+clients::PointInTime read_point_in_time(const Input& lsn, const Input& time) {
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
-  if (lsn && lsn.text().empty()) lsn.reject("must not be empty");
   time.time();  // Rejects a value that is not RFC 3339.
+  return {lsn.text(), time.text()};
+}
+
+BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time) {
+  const clients::PointInTime moment = read_point_in_time(lsn, time);
+  if (lsn && lsn.text().empty()) lsn.reject("must not be empty");
   if (ancestor.creation || ancestor.branch.is_closed)
     reject_request(kObjectLocked, "the source branch is being created or restored", "Try again later.");
   // Check the API key's permission before sending any request to storage.
@@ -209,8 +208,7 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   }
   const state::ClusterConfig& config = call.cluster.config;
   const TenantId tenant = call.project().id;
-  const Result<clients::BranchPoint> point =
-      clients::choose_branch_point(config, tenant, ancestor, {lsn.text(), time.text()});
+  const Result<clients::BranchPoint> point = clients::choose_branch_point(config, tenant, ancestor, moment);
   if (!point) throw control::branch_point_error(config, tenant, point.error());
   return {{random_id<TimelineId>(), point->ancestor_id, {std::nullopt, point->lsn, point->exact}},
           std::move(stored),
@@ -257,11 +255,11 @@ Routes branch_routes() {
       {"GET", "P/branches/count", kRead, [](Call& call) { return json{{"count", matching_branches(call).size()}}; }},
       {"POST", "P/branches", kChange, created_branch_response, submit_branch_creation, 201},
       {"GET", "B", kRead, get_branch},
-      {"PATCH", "B", kChange, changed_branch_response, update_branch},
-      {"DELETE", "B", kChange, changed_branch_response, delete_branch},
-      {"POST", "B/set_as_default", kChange, changed_branch_response, make_default},
+      {"PATCH", "B", kChange, changed_branch_response, submit_plan<update_branch>},
+      {"DELETE", "B", kChange, changed_branch_response, submit_plan<delete_branch>},
+      {"POST", "B/set_as_default", kChange, changed_branch_response, submit_plan<make_default>},
       {"POST", "B/restore", kChange, changed_branch_response, restore_branch},
-      {"POST", "B/recover", kChange, recovered_branch_response, recover_branch},
+      {"POST", "B/recover", kChange, recovered_branch_response, submit_plan<recover_branch>},
   };
 }
 

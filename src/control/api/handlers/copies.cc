@@ -1,4 +1,5 @@
-#include "control/api/handlers/copies.h"
+// Handlers for masking rules, and for schema-only and anonymized branches. control/features/copies has the steps.
+#include "control/api/call.h"
 
 #include <set>
 
@@ -126,7 +127,7 @@ void stage_run(Call& call, const control::Operation& operation, control::CopyRec
 struct CopyRequest {
   Input options;  // Has the fields name, protected and expires_at.
   Input source_project, source_branch, lsn, time, endpoints, annotation;
-  Input rules{nullptr, ""};  // If absent, the source's stored rules apply.
+  Input rules{};  // If absent, the source's stored rules apply.
   bool is_anonymized = false, awaits_rows = false, keeps_unlisted = false;
 };
 
@@ -137,8 +138,7 @@ Permission permission_to_copy(const MaskingRules& rules) {
 }
 
 void submit_copy(Call& call, const CopyRequest& request) {
-  json annotation = request.annotation.string_map();
-  if (json_text(annotation).size() > 4096) request.annotation.reject("must not be larger than 4096 bytes");
+  json annotation = read_annotation(request.annotation);
   if (request.is_anonymized) annotation["anonymized"] = "true";  // Neon's clients look for this.
   Call source_call = call;  // The caller needs the same rights in the source's project.
   source_call.path = {{"project", request.source_project.text(call.path["project"])}};
@@ -167,10 +167,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
     state::TenantConfig& tenant = call.project();
     or_throw(control::plan_copy(tenant, operation, from.pg_version, step));
     state::TimelineConfig& timeline = tenant.timelines.back();
-    or_throw(control::make_public(
-        control::rename_branch(tenant, timeline, request.options["name"].text(timeline.branch_name))));
-    or_throw(control::make_public(control::set_lifetime(tenant, timeline, request.options["protected"].flag(),
-                                                        request.options["expires_at"].time(), now)));
+    read_branch_options(tenant, timeline, request.options, now);
     if (!annotation.empty()) timeline.branch.annotation = json_text(annotation);
     stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
     // An expression can contain a secret, such as a salt, so the rules do not go to another project.
@@ -205,7 +202,7 @@ CopyRequest read_neon_request(Call& call, const Input& creation) {
   branch["reserve_ids"].reject_if_set();
   call.timeout = kNeonCopyTimeout;
   return {branch,
-          {nullptr, ""},
+          Input(),
           branch["parent_id"],
           branch["parent_lsn"],
           branch["parent_timestamp"],
@@ -229,15 +226,8 @@ void create_copy(Call& call) {
   const bool is_anonymized = body["kind"].required().one_of({"anonymized", "schema_only"}) == "anonymized";
   if (!is_anonymized && body["masking_rules"]) body["masking_rules"].reject("needs the kind anonymized");
   call.timeout = Timeout(0);
-  submit_copy(call, {body,
-                     body["source_project_id"],
-                     body["source_branch_id"],
-                     body["source_lsn"],
-                     body["source_timestamp"],
-                     body["endpoints"],
-                     {nullptr, ""},
-                     body["masking_rules"],
-                     is_anonymized});
+  submit_copy(call, {body, body["source_project_id"], body["source_branch_id"], body["source_lsn"],
+                     body["source_timestamp"], body["endpoints"], Input(), body["masking_rules"], is_anonymized});
 }
 
 control::CopyRecord find_copy(Call& call, const std::string& branch_id) {
@@ -288,9 +278,8 @@ json copy_view(Call& call, const control::CopyRecord& stored, bool with_report =
 
 json new_copy_response(Call& call) {
   const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), call.operation.branch_id);
-  json response = timeline != nullptr && timeline->branch.is_listed()
-                      ? new_branch_response(call)
-                      : json{{"operations", json::array({operation_view(call.operation)})}};
+  json response =
+      timeline != nullptr && timeline->branch.is_listed() ? new_branch_response(call) : operations_response(call);
   response["copy"] = copy_view(call, find_copy(call, call.operation.branch_id));
   return response;
 }
@@ -304,13 +293,11 @@ json list_branch_copies(Call& call) {
 
 json get_copy(Call& call) { return {{"copy", copy_view(call, find_copy(call, call.path["copy"]))}}; }
 
-void cancel_copy(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    control::CopyRecord record = find_copy(call, call.path["copy"]);
-    operation.branch_id = record.branch_id;
-    record.is_cancel_requested = true;
-    if (record.outcome.empty()) control::stage_copy(call.cluster, operation.tenant, record);
-  });
+void cancel_copy(Call& call, control::Operation& operation, state::Instant) {
+  control::CopyRecord record = find_copy(call, call.path["copy"]);
+  operation.branch_id = record.branch_id;
+  record.is_cancel_requested = true;
+  if (record.outcome.empty()) control::stage_copy(call.cluster, operation.tenant, record);
 }
 
 control::CopyRecord find_anonymized_branch(Call& call) {
@@ -385,7 +372,7 @@ Routes copy_routes() {
       {"GET", "P/branch_copies", kRead, list_branch_copies},
       {"POST", "P/branch_copies", kChange, new_copy_response, create_copy, 201},
       {"GET", "P/branch_copies/:copy", kRead, get_copy},
-      {"POST", "P/branch_copies/:copy/cancel", kChange, get_copy, cancel_copy},
+      {"POST", "P/branch_copies/:copy/cancel", kChange, get_copy, submit_plan<cancel_copy>},
       {"POST", "P/branch_anonymized", kChange, new_branch_response, create_neon_anonymized_branch, 201},
       {"POST", "B/anonymize", kChange, anonymized_status, start_anonymization},
       {"GET", "B/anonymized_status", kRead, anonymized_status},

@@ -47,8 +47,7 @@ void read_endpoint_fields(Call& call, const Input& input, state::Endpoint& endpo
   const state::ApiSettings size_before = endpoint.api_settings;
   read_endpoint_options(input, input["settings"]["pg_settings"], endpoint);
   input["settings"]["preload_libraries"]["enabled_libraries"].reject_if_set();
-  if (input["name"])
-    or_throw(control::make_public(state::check_label("endpoint", endpoint.api_settings.label = input["name"].text())));
+  if (input["name"]) or_reject(state::check_label("endpoint", endpoint.api_settings.label = input["name"].text()));
   endpoint.api_settings.is_disabled = input["disabled"].flag(endpoint.api_settings.is_disabled);
   endpoint.api_settings.updated_at = state::unix_millis();
   or_throw(control::check_size_is_allowed(call.cluster.config, size_before, endpoint.api_settings));
@@ -61,46 +60,47 @@ void read_endpoint_fields(Call& call, const Input& input, state::Endpoint& endpo
   if (endpoint.settings != before) check_settings(call, endpoint);
 }
 
-void create_endpoint(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    const Input input = call.body["endpoint"];
-    const state::TimelineConfig& timeline = call.branch(input["branch_id"].required().text());
-    authorize(call, Permission::kChange, {.timeline = &timeline});
-    operation.action = "create_compute";
-    operation.shares = {operation.branch_id = timeline.branch.id};
-    plan_endpoint(call, operation, timeline, input);
-  });
+void create_endpoint(Call& call, control::Operation& operation, state::Instant) {
+  const Input input = call.body["endpoint"];
+  const state::TimelineConfig& timeline = call.branch(input["branch_id"].required().text());
+  authorize(call, Permission::kChange, {.timeline = &timeline});
+  operation.action = "create_compute";
+  operation.shares = {operation.branch_id = timeline.branch.id};
+  plan_endpoint(call, operation, timeline, input);
 }
 
-void update_endpoint(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    const Input input = call.body["endpoint"].required();
-    state::Endpoint endpoint = lock_endpoint(call, operation, "apply_config");
-    if (input["branch_id"].text(endpoint.branch_id) != endpoint.branch_id)
-      input["branch_id"].reject("cannot be changed", "Create a new endpoint on the other branch.");
-    read_endpoint_fields(call, input, endpoint);
-    operation.steps = {control::put_endpoint_step(endpoint)};
-    if (endpoint.api_settings.is_disabled)
-      operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
-  });
+void update_endpoint(Call& call, control::Operation& operation, state::Instant) {
+  const Input input = call.body["endpoint"].required();
+  state::Endpoint endpoint = lock_endpoint(call, operation, "apply_config");
+  if (input["branch_id"].text(endpoint.branch_id) != endpoint.branch_id)
+    input["branch_id"].reject("cannot be changed", "Create a new endpoint on the other branch.");
+  read_endpoint_fields(call, input, endpoint);
+  operation.steps = {control::put_endpoint_step(endpoint)};
+  if (endpoint.api_settings.is_disabled)
+    operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
 }
 
-void delete_endpoint(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    state::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
-    endpoint.api_settings.is_disabled = true;  // Prevent clients from waking it between its stop and its removal.
-    operation.steps = {control::put_endpoint_step(endpoint),
-                       {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
-  });
+void delete_endpoint(Call& call, control::Operation& operation, state::Instant) {
+  state::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
+  endpoint.api_settings.is_disabled = true;  // Prevent clients from waking it between its stop and its removal.
+  operation.steps = {control::put_endpoint_step(endpoint),
+                     {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
 }
 
-void suspend_or_start_endpoint(Call& call, bool suspends, bool starts) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    const state::Endpoint endpoint = lock_endpoint(call, operation, starts ? "start_compute" : "suspend_compute");
-    if (suspends) operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
-    if (starts) or_throw(control::check_may_start(call.cluster, endpoint));
-    if (starts) operation.steps.push_back({.kind = control::StepKind::kStart, .endpoint = endpoint.name});
-  });
+void suspend_endpoint(Call& call, control::Operation& operation, state::Instant) {
+  const state::Endpoint endpoint = lock_endpoint(call, operation, "suspend_compute");
+  operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
+}
+
+void start_endpoint(Call& call, control::Operation& operation, state::Instant) {
+  const state::Endpoint endpoint = lock_endpoint(call, operation, "start_compute");
+  or_throw(control::check_may_start(call.cluster, endpoint));
+  operation.steps.push_back({.kind = control::StepKind::kStart, .endpoint = endpoint.name});
+}
+
+void restart_endpoint(Call& call, control::Operation& operation, state::Instant now) {
+  suspend_endpoint(call, operation, now);
+  start_endpoint(call, operation, now);
 }
 
 json changed_endpoint_response(Call& call) {
@@ -203,9 +203,7 @@ state::Endpoint default_endpoint(const Call& call, const state::TenantConfig& te
 void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
                    const Input& input) {
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
-  const std::vector<state::Endpoint> others = control::endpoints_on(call.cluster, {operation.tenant, timeline.id});
-  if (is_primary &&
-      (state::primary_among(others, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
+  if (is_primary && (call.find_primary(timeline) || !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(kObjectConflict, "a read_write endpoint already exists on this branch");
   check_restricted_endpoints(call, operation, timeline);
 
@@ -223,16 +221,13 @@ Routes endpoint_routes() {
   return {
       {"GET", "P/endpoints", kRead, list_endpoints},
       {"GET", "B/endpoints", kRead, list_endpoints},
-      {"POST", "P/endpoints", kChange, changed_endpoint_response, create_endpoint, 201},
+      {"POST", "P/endpoints", kChange, changed_endpoint_response, submit_plan<create_endpoint>, 201},
       {"GET", "P/endpoints/:endpoint", kRead, get_endpoint},
-      {"PATCH", "P/endpoints/:endpoint", kChange, changed_endpoint_response, update_endpoint},
-      {"DELETE", "P/endpoints/:endpoint", kChange, changed_endpoint_response, delete_endpoint},
-      {"POST", "P/endpoints/:endpoint/start", kAnyWriter, changed_endpoint_response,
-       [](Call& call) { suspend_or_start_endpoint(call, false, true); }},
-      {"POST", "P/endpoints/:endpoint/suspend", kChange, changed_endpoint_response,
-       [](Call& call) { suspend_or_start_endpoint(call, true, false); }},
-      {"POST", "P/endpoints/:endpoint/restart", kChange, changed_endpoint_response,
-       [](Call& call) { suspend_or_start_endpoint(call, true, true); }},
+      {"PATCH", "P/endpoints/:endpoint", kChange, changed_endpoint_response, submit_plan<update_endpoint>},
+      {"DELETE", "P/endpoints/:endpoint", kChange, changed_endpoint_response, submit_plan<delete_endpoint>},
+      {"POST", "P/endpoints/:endpoint/start", kAnyWriter, changed_endpoint_response, submit_plan<start_endpoint>},
+      {"POST", "P/endpoints/:endpoint/suspend", kChange, changed_endpoint_response, submit_plan<suspend_endpoint>},
+      {"POST", "P/endpoints/:endpoint/restart", kChange, changed_endpoint_response, submit_plan<restart_endpoint>},
   };
 }
 

@@ -7,13 +7,11 @@ namespace helium::api {
 
 jobs::NamedState read_state(Call& call, const Input& input) {
   const Input lsn = input["lsn"], time = input["timestamp"];
-  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
+  const clients::PointInTime moment = read_point_in_time(lsn, time);
   if (lsn && !parse_lsn(lsn.text())) lsn.reject("must be an LSN such as 0/16F9A00");
-  time.time();  // Rejects a value that is not RFC 3339.
   const state::TimelineConfig& branch = call.any_branch(input["branch_id"].required().text());
   authorize(call, Permission::kReadRows, {.timeline = &branch});
-  const jobs::State state =
-      or_throw(jobs::resolve_state(call.cluster, call.project().id, branch.branch.id, {lsn.text(), time.text()}));
+  const jobs::State state = or_throw(jobs::resolve_state(call.cluster, call.project().id, branch.branch.id, moment));
   return {state, branch.branch.id, time.text()};
 }
 

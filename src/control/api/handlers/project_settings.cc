@@ -148,7 +148,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
 
 void change_project(Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input) {
   state::Project& project = tenant.project;
-  if (input["name"]) or_throw(control::make_public(state::check_label("project", project.name = input["name"].text())));
+  if (input["name"]) or_reject(state::check_label("project", project.name = input["name"].text()));
   read_project_settings(input["settings"], project.settings);
 
   const Input new_defaults = input["default_endpoint_settings"];

@@ -100,13 +100,13 @@ void create_project(Call& call) {
     state::TimelineConfig& root = tenant.timelines.emplace_back(state::TimelineConfig{
         .id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
     operation.branch_id = root.branch_name = root.branch.id = state::readable_id("br", to_string(root.id));
-    or_throw(control::make_public(control::rename_branch(tenant, root, input["branch"]["name"].text("main"))));
+    or_reject(control::rename_branch(tenant, root, input["branch"]["name"].text("main")));
     operation.action = "create_timeline";
     operation.holds = {to_string(tenant.id)};
     operation.steps = {{control::StepKind::kCreateTimeline, root.id}};
     change_project(call, tenant, operation, input);
     stage_initial_catalog(call, tenant, input["branch"], locale, now);
-    plan_endpoint(call, operation, root, Input(nullptr, ""));
+    plan_endpoint(call, operation, root, {});
   });
 }
 
@@ -124,24 +124,18 @@ json new_project_response(Call& call) {
   return response;
 }
 
-void update_project(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    change_project(call, call.project(), operation, call.body["project"].required());
-  });
+void update_project(Call& call, control::Operation& operation, state::Instant) {
+  change_project(call, call.project(), operation, call.body["project"].required());
 }
 
-void delete_project(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    control::save_endpoints_for_recovery(call.cluster, {operation.tenant, {}});
-    or_throw(control::plan_project_deletion(call.project(), operation, now));
-  });
+void delete_project(Call& call, control::Operation& operation, state::Instant now) {
+  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, {}});
+  or_throw(control::plan_project_deletion(call.project(), operation, now));
 }
 
-void recover_project(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant) {
-    or_throw(control::plan_project_recovery(call.project(true), operation));
-    or_throw(control::recover_endpoints(call.cluster, {operation.tenant, {}}, operation));
-  });
+void recover_project(Call& call, control::Operation& operation, state::Instant) {
+  or_throw(control::plan_project_recovery(call.project(true), operation));
+  or_throw(control::recover_endpoints(call.cluster, {operation.tenant, {}}, operation));
 }
 
 json recovered_project_response(Call& call) {
@@ -201,9 +195,9 @@ Routes project_routes() {
       {"GET", "projects/shared", kRead, [](Call&) { return json{{"projects", json::array()}}; }},
       {"POST", "projects", kNewProject, new_project_response, create_project, 201},
       {"GET", "P", kRead, [](Call& call) { return json{{"project", full_project_view(call, false)}}; }},
-      {"PATCH", "P", kAllProjects, changed_project_response, update_project},
-      {"DELETE", "P", kAllProjects, changed_project_response, delete_project},
-      {"POST", "P/recover", kAllProjects, recovered_project_response, recover_project},
+      {"PATCH", "P", kAllProjects, changed_project_response, submit_plan<update_project>},
+      {"DELETE", "P", kAllProjects, changed_project_response, submit_plan<delete_project>},
+      {"POST", "P/recover", kAllProjects, recovered_project_response, submit_plan<recover_project>},
       {"GET", "P/operations", kRead, list_operations},
       {"GET", "P/operations/:operation", kRead, get_operation},
   };

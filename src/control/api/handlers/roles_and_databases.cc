@@ -21,8 +21,7 @@ namespace {
 // Returns the catalog from PostgreSQL if it is running and responds, or else as it was when the endpoint suspended.
 control::Catalog current_catalog(Call& call) {
   const TimelineId id = call.branch().id;
-  const std::vector<state::Endpoint> endpoints = call.endpoints_of(call.branch());
-  const state::Endpoint* primary = call.branch().awaits_catalog ? nullptr : state::primary_among(endpoints, id);
+  const auto primary = call.branch().awaits_catalog ? std::nullopt : call.find_primary(call.branch());
   if (!primary || control::compute_state(call.cluster, *primary) != state::ComputeState::kRunning)
     return or_throw(control::observe_catalog(call.cluster, {call.project().id, id}));
   (void)control::sync_catalog(call.cluster, *primary);
@@ -193,10 +192,8 @@ std::string without_restrict_key(std::string dump) {
 
 // Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
 std::string wake_for_schema(Call& call, const std::string& branch_id, const Input& lsn, const Input& time) {
-  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
-  time.time();  // Rejects a value that is not RFC 3339.
-  if (!lsn.text().empty() || time)
-    return or_throw(control::wake_point_in_time(call.cluster, branch_id, {lsn.text(), time.text()}));
+  const clients::PointInTime moment = read_point_in_time(lsn, time);
+  if (!lsn.text().empty() || time) return or_throw(control::wake_point_in_time(call.cluster, branch_id, moment));
   const std::string name = call.primary_of(call.branch(branch_id)).name;
   or_throw(control::wake_endpoint(call.cluster, name));
   return name;
@@ -259,7 +256,7 @@ void submit_catalog_changes(Call& call,
 
 std::string read_role_name(const Input& input, const std::string& default_value) {
   const std::string name = input.text(default_value);
-  or_throw(control::make_public(state::check_label("role", name, state::kNameLengthMax)));
+  or_reject(state::check_label("role", name, state::kNameLengthMax));
   if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
     input.reject("is reserved", "Choose another name.");
   return name;
@@ -267,7 +264,7 @@ std::string read_role_name(const Input& input, const std::string& default_value)
 
 std::string read_database_name(const Input& input, const std::string& default_value) {
   const std::string name = input.text(default_value);
-  or_throw(control::make_public(state::check_label("database", name, state::kNameLengthMax)));
+  or_reject(state::check_label("database", name, state::kNameLengthMax));
   if (name == "postgres" || name == "template0" || name == "template1")
     input.reject("is reserved", "Choose another name.");
   return name;

@@ -52,20 +52,18 @@ json get_schedule(Call& call) {
   return {{"schedule", views}};
 }
 
-void put_schedule(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    operation.shares = {operation.branch_id = call.branch().branch.id};
-    call.path["project"] = to_string(operation.tenant);
-    control::Schedule schedule = load_schedule(call);
-    // Start the new schedule from now, so that its past times trigger no snapshot. If a snapshot is already due under
-    // the old schedule, leave served_at unchanged so that it is still taken.
-    if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;
-    schedule.items.clear();
-    for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
-      schedule.items.push_back(read_schedule_item(item));
-    if (!schedule.items.empty()) or_throw(control::check_may_have_children(call.branch()));
-    stage_schedule(call, schedule);
-  });
+void put_schedule(Call& call, control::Operation& operation, state::Instant now) {
+  operation.shares = {operation.branch_id = call.branch().branch.id};
+  call.path["project"] = to_string(operation.tenant);
+  control::Schedule schedule = load_schedule(call);
+  // Start the new schedule from now, so that its past times trigger no snapshot. If a snapshot is already due under
+  // the old schedule, leave served_at unchanged so that it is still taken.
+  if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;
+  schedule.items.clear();
+  for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
+    schedule.items.push_back(read_schedule_item(item));
+  if (!schedule.items.empty()) or_throw(control::check_may_have_children(call.branch()));
+  stage_schedule(call, schedule);
 }
 
 // Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit. Returns
@@ -79,7 +77,7 @@ bool take_if_due(Call& call) {
   if (must_wait(call, load_schedule(call))) return false;
   if (!control::due_item(load_schedule(call), state::unix_millis())) return true;
   or_throw(control::check_may_have_children(*timeline));
-  const BranchSource source = choose_source(call, *timeline, call.body, call.body);
+  const BranchSource source = choose_source(call, *timeline, {}, {});
   call.submit([&](control::Operation& operation, state::Instant now) {
     control::Schedule schedule = load_schedule(call);
     const std::optional<control::ScheduleItem> due = control::due_item(schedule, now.at);
@@ -133,12 +131,7 @@ void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& proje
   std::optional<std::string> failure;
   try {
     or_throw(cluster.refresh());
-    Call call{{engine_,
-               cluster,
-               command_line_key(),
-               {{"project", project}, {"branch", branch}},
-               {nullptr, ""},
-               {nullptr, ""}}};
+    Call call{{engine_, cluster, command_line_key(), {{"project", project}, {"branch", branch}}}};
     const bool is_done = take_if_due(call);
     const MutexLock lock(mutex_);
     if (is_done && hour == scanned_hour_) pending_.erase(branch);
@@ -158,7 +151,7 @@ Routes schedule_routes() {
   using enum Permission;
   return {
       {"GET", "B/backup_schedule", kRead, get_schedule},
-      {"PUT", "B/backup_schedule", kChange, [](Call&) { return json::object(); }, put_schedule},
+      {"PUT", "B/backup_schedule", kChange, [](Call&) { return json::object(); }, submit_plan<put_schedule>},
   };
 }
 

@@ -42,11 +42,9 @@ json list_snapshots(Call& call) {
 
 void read_snapshot_options(Call& call, state::TimelineConfig& timeline, const Input& input, state::Instant now) {
   state::Branch& branch = timeline.branch;
-  or_throw(control::make_public(state::check_label(
-      "snapshot", branch.label = input["name"].text(branch.label.empty() ? branch.id : branch.label))));
-  or_throw(control::make_public(
-      control::set_lifetime(call.project(), timeline, false,
-                            input["expires_at"].is_null() ? 0 : input["expires_at"].time(branch.expires_at), now)));
+  or_reject(state::check_label("snapshot",
+                               branch.label = input["name"].text(branch.label.empty() ? branch.id : branch.label)));
+  or_reject(control::set_lifetime(call.project(), timeline, false, input["expires_at"].expiry(branch.expires_at), now));
 }
 
 void create_snapshot(Call& call) {
@@ -56,19 +54,15 @@ void create_snapshot(Call& call) {
   });
 }
 
-void update_snapshot(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    operation.shares = {operation.branch_id = call.path["snapshot"]};
-    read_snapshot_options(call, find_snapshot(call, operation.branch_id), call.body["snapshot"].required(), now);
-  });
+void update_snapshot(Call& call, control::Operation& operation, state::Instant now) {
+  operation.shares = {operation.branch_id = call.path["snapshot"]};
+  read_snapshot_options(call, find_snapshot(call, operation.branch_id), call.body["snapshot"].required(), now);
 }
 
-void delete_snapshot(Call& call) {
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    state::TimelineConfig& timeline = find_snapshot(call, call.path["snapshot"]);
-    or_throw(control::plan_deletion(call.project(), operation, timeline, now));
-    timeline.branch.is_purging = true;
-  });
+void delete_snapshot(Call& call, control::Operation& operation, state::Instant now) {
+  state::TimelineConfig& timeline = find_snapshot(call, call.path["snapshot"]);
+  or_throw(control::plan_deletion(call.project(), operation, timeline, now));
+  timeline.branch.is_purging = true;
 }
 
 std::string backup_branch_name(const state::TimelineConfig& target, state::Instant now) {
@@ -84,15 +78,15 @@ void store_current_passwords(Call& call, std::string branch_id) {
 void restore_snapshot(Call& call) {
   const state::TimelineConfig& snapshot = find_snapshot(call, call.path["snapshot"]);
   const std::string target_id = call.body["target_branch_id"].text(snapshot.branch.source_branch_id);
-  const Input none(nullptr, ""), name = call.body["name"] ? call.body["name"] : call.query["name"];
-  const BranchSource source = choose_source(call, snapshot, none, none);
+  const Input name = call.body["name"] ? call.body["name"] : call.query["name"];
+  const BranchSource source = choose_source(call, snapshot, {}, {});
   store_current_passwords(call, target_id);
   call.submit([&](control::Operation& operation, state::Instant now) {
     if (call.body["finalize_restore"].flag()) {
       const state::TimelineConfig target = call.branch(target_id);
       authorize(call, Permission::kChange, {.timeline = &target});
-      or_throw(control::make_public(control::plan_restore(call.project(), operation, target.id, source.spec,
-                                                          backup_branch_name(target, now), now)));
+      or_reject(control::plan_restore(call.project(), operation, target.id, source.spec,
+                                      backup_branch_name(target, now), now));
       initialize_new_timeline(call, source, target.id);
       return;
     }
@@ -106,8 +100,8 @@ void restore_snapshot(Call& call) {
     state::TimelineConfig& timeline =
         initialize_new_timeline(call, source, uses_target_passwords ? std::optional(target->id) : std::nullopt);
     timeline.branch.source_branch_id = target_id;
-    or_throw(control::make_public(control::rename_branch(call.project(), timeline, name.text(timeline.branch_name))));
-    plan_endpoint(call, operation, timeline, none);
+    or_reject(control::rename_branch(call.project(), timeline, name.text(timeline.branch_name)));
+    plan_endpoint(call, operation, timeline, {});
   });
 }
 
@@ -121,8 +115,8 @@ void finalize_restore(Call& call) {
     const state::TimelineConfig& target = call.branch(std::exchange(restored.branch.source_branch_id, ""));
     authorize(call, Permission::kChange, {.timeline = &target});
     or_throw(control::plan_swap(operation, target, restored));
-    or_throw(control::make_public(
-        control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now)))));
+    or_reject(
+        control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now))));
     restored.branch.expires_at = 0;
     const control::Catalog catalog =
         or_throw(control::last_known_catalog(call.cluster, {call.project().id, restored.id}));
@@ -138,7 +132,6 @@ void finalize_restore(Call& call) {
 json changed_snapshot_response(Call& call) {
   return with_operation(call, "snapshot", snapshot_view(find_snapshot(call, call.operation.branch_id)));
 }
-json operations_response(Call& call) { return {{"operations", json::array({operation_view(call.operation)})}}; }
 
 }  // namespace
 
@@ -154,8 +147,8 @@ Routes snapshot_routes() {
   return {
       {"GET", "P/snapshots", kRead, list_snapshots},
       {"POST", "B/snapshot", kAnyWriter, changed_snapshot_response, create_snapshot},
-      {"PATCH", "P/snapshots/:snapshot", kChange, changed_snapshot_response, update_snapshot},
-      {"DELETE", "P/snapshots/:snapshot", kChange, operations_response, delete_snapshot, 202},
+      {"PATCH", "P/snapshots/:snapshot", kChange, changed_snapshot_response, submit_plan<update_snapshot>},
+      {"DELETE", "P/snapshots/:snapshot", kChange, operations_response, submit_plan<delete_snapshot>, 202},
       {"POST", "P/snapshots/:snapshot/restore", kAnyWriter, new_branch_response, restore_snapshot},
       {"POST", "B/finalize_restore", kChange, operations_response, finalize_restore},
   };

@@ -14,10 +14,9 @@ namespace {
 
 // Gives the endpoint that the operation's last step creates the settings of the branch's primary, so that the copy is
 // tested with them.
-void use_settings_of_primary(Call& call, control::Operation& operation, const TimelineId& source) {
-  const std::vector<state::Endpoint> endpoints = control::endpoints_on(call.cluster, {operation.tenant, source});
-  const state::Endpoint* primary = state::primary_among(endpoints, source);
-  if (primary == nullptr) return;
+void use_settings_of_primary(Call& call, control::Operation& operation) {
+  const std::optional<state::Endpoint> primary = call.find_primary(call.branch());
+  if (!primary) return;
   state::Endpoint endpoint = or_throw(state::decode_endpoint(operation.steps.back().input));
   endpoint.settings = primary->settings;
   endpoint.api_settings.max_units = std::max(endpoint.api_settings.max_units, primary->api_settings.max_units);
@@ -30,20 +29,18 @@ void upgrade_branch(Call& call) {
       .pg_version = static_cast<int>(call.body["pg_version"].required().integer(0, 99, 0)),
       .is_dry_run = call.body["dry_run"].flag(),
       .is_forced = call.body["force"].flag()};
-  const Input none(nullptr, "");
   const TimelineId source_id = call.branch().id;
   or_throw(control::check_upgrade_programs(call.cluster, options.pg_version));
-  const BranchSource source = choose_source(call, call.branch(), none, none);
+  const BranchSource source = choose_source(call, call.branch(), {}, {});
   call.submit([&](control::Operation& operation, state::Instant) {
     if (call.branch().id != source_id)
       reject_request(kObjectLocked, "another request has just changed the branch", "Try again.");
     // The copy inherits roles and passwords by the same rules as a child branch.
     or_throw(control::plan_branch(call.project(), operation, source.spec));
     const state::TimelineConfig& copy = initialize_new_timeline(call, source);
-    or_throw(control::make_public(
-        control::plan_upgrade(call.project(), operation, source_id, options, call.body["name"].text())));
-    plan_endpoint(call, operation, copy, none);
-    use_settings_of_primary(call, operation, source_id);
+    or_reject(control::plan_upgrade(call.project(), operation, source_id, options, call.body["name"].text()));
+    plan_endpoint(call, operation, copy, {});
+    use_settings_of_primary(call, operation);
     or_throw(control::finish_upgrade_plan(call.project(), operation));
     // Reject settings that the new version lacks before any endpoint is stopped.
     for (state::Endpoint endpoint : control::endpoints_on(call.cluster, {operation.tenant, source_id})) {

@@ -8,6 +8,8 @@
 #include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
 #include "common/base/text/json.h"
+#include "control/api/views.h"
+#include <ranges>
 
 namespace helium::api {
 namespace {
@@ -94,10 +96,8 @@ void commit_webhook_change(Call& call, const std::function<std::vector<state::Do
 }
 
 json list_webhooks(Call& call) {
-  json response{{"webhooks", json::array()}, {"event_types", control::kEventTypes}};
-  for (const control::Webhook& each : or_throw(control::list_webhooks(call.cluster, call.project().id)))
-    response["webhooks"].push_back(webhook_view(each));
-  return response;
+  return {{"webhooks", views_of(or_throw(control::list_webhooks(call.cluster, call.project().id)), webhook_view)},
+          {"event_types", control::kEventTypes}};
 }
 
 json create_webhook(Call& call) {
@@ -167,14 +167,10 @@ json list_deliveries(Call& call) {
   std::map<std::pair<state::UnixMillis, std::string>, control::Delivery, std::greater<>> newest_first;
   for (const char* kind : {control::kPendingDeliveryKind, control::kFinishedDeliveryKind}) {
     for (const control::Delivery& each :
-         or_throw(control::select_deliveries(call.cluster, {.kind = kind, .label = id})))
+         or_throw(control::select_documents<control::Delivery>(call.cluster, {.kind = kind, .label = id})))
       newest_first[{each.created_at, each.id}] = each;
   }
-  json views = json::array();
-  for (const auto& [order, delivery] : newest_first) {
-    if (std::ssize(views) < limit) views.push_back(delivery_view(delivery));
-  }
-  return {{"deliveries", views}};
+  return {{"deliveries", views_of(newest_first | std::views::values | std::views::take(limit), delivery_view)}};
 }
 
 }  // namespace

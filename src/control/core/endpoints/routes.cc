@@ -6,7 +6,6 @@
 #include <fstream>
 
 #include "common/base/output.h"
-#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/wire/proxy_link.h"
@@ -25,7 +24,6 @@ namespace helium::control {
 namespace {
 
 namespace fs = std::filesystem;
-using nlohmann::json;
 
 fs::path routes_dir(const state::Cluster& cluster) { return cluster.dir() / wire::kRoutesDir; }
 

@@ -48,10 +48,11 @@ Result<int> send_delivery(const state::Cluster& cluster, const Webhook& webhook,
 
 // Sends the webhook's due deliveries, oldest first, until one fails.
 Status send_due_deliveries(state::Cluster& cluster, const std::string& webhook_id) {
-  HELIUM_ASSIGN(std::vector<Delivery> due,
-                select_deliveries(cluster, {.kind = kPendingDeliveryKind,
-                                            .label = webhook_id,
-                                            .field_below = std::pair("next_attempt_at", state::unix_millis() + 1)}));
+  HELIUM_ASSIGN(
+      std::vector<Delivery> due,
+      select_documents<Delivery>(cluster, {.kind = kPendingDeliveryKind,
+                                           .label = webhook_id,
+                                           .field_below = std::pair("next_attempt_at", state::unix_millis() + 1)}));
   for (; !due.empty(); due.pop_back()) {
     Delivery& delivery = due.back();
     const auto is_queued = [&] { return cluster.state().find(kPendingDeliveryKind, delivery.id).has_value(); };

@@ -44,7 +44,7 @@ std::vector<state::Document> enqueue_delivery(const state::Cluster& cluster, con
   std::vector<state::Document> writes = delivery_documents(cluster, delivery);
   const state::DocumentQuery overflow{
       .kind = kPendingDeliveryKind, .label = delivery.webhook, .skip = kPendingDeliveriesMax - 1};
-  for (Delivery& oldest : select_deliveries(cluster, overflow).value_or(std::vector<Delivery>())) {
+  for (Delivery& oldest : select_documents<Delivery>(cluster, overflow).value_or(std::vector<Delivery>())) {
     oldest.status = "failed";
     oldest.error = fmt::format("the queue of {} undelivered events was full", kPendingDeliveriesMax);
     std::ranges::move(delivery_documents(cluster, oldest), std::back_inserter(writes));

@@ -9,8 +9,6 @@ namespace helium::control {
 
 HELIUM_FIELDS(Webhook, id, project, url, description, events, is_enabled, sealed_secret, sealed_previous_secret,
               previous_secret_until, created_at, updated_at, source)
-HELIUM_FIELDS(Delivery, id, webhook, project, event_type, payload, status, attempts, response_status, error, created_at,
-              last_attempt_at, next_attempt_at)
 
 state::Document webhook_document(const Webhook& webhook) {
   state::Document document{kWebhookKind, webhook.id, webhook.project, json_text(webhook)};
@@ -37,10 +35,6 @@ Result<std::vector<state::Document>> webhook_removal(const state::Cluster& clust
     for (const state::Document& each : found) writes.push_back({kind, each.id});
   }
   return writes;
-}
-
-Result<std::vector<Delivery>> select_deliveries(const state::Cluster& cluster, const state::DocumentQuery& query) {
-  return select_documents<Delivery>(cluster, query);
 }
 
 std::vector<state::Document> delivery_documents(const state::Cluster& cluster, const Delivery& delivery) {

@@ -4,6 +4,7 @@
 // a finished document, which only serves the list of recent deliveries. Errors: kCorrupt, and those of StateStore.
 #pragma once
 #include "control/store/cluster.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 
@@ -24,6 +25,7 @@ struct Webhook {
   std::string source{};
 };
 
+// The label of its document is the id of its webhook.
 struct Delivery {
   std::string id{};  // The header webhook-id. It is the same in every attempt.
   std::string webhook{}, project{}, event_type{};
@@ -36,6 +38,8 @@ struct Delivery {
 
   bool is_pending() const { return status == "pending"; }
 };
+HELIUM_FIELDS(Delivery, id, webhook, project, event_type, payload, status, attempts, response_status, error, created_at,
+              last_attempt_at, next_attempt_at)
 
 state::Document webhook_document(const Webhook& webhook);
 Result<Webhook> load_webhook(const state::Cluster& cluster, const std::string& id);  // kNotFound if there is none.
@@ -43,8 +47,6 @@ Result<std::vector<Webhook>> list_webhooks(const state::Cluster& cluster, const 
 // Returns the writes that remove a webhook and all its deliveries.
 Result<std::vector<state::Document>> webhook_removal(const state::Cluster& cluster, const std::string& id);
 
-// Returns the deliveries that match `query`, newest first. Their label is the id of their webhook.
-Result<std::vector<Delivery>> select_deliveries(const state::Cluster& cluster, const state::DocumentQuery& query);
 // Returns the writes that store a delivery. For a finished one, they also remove its pending document and the webhook's
 // oldest finished deliveries beyond the limit.
 std::vector<state::Document> delivery_documents(const state::Cluster& cluster, const Delivery& delivery);

@@ -220,7 +220,6 @@ json list_slow_queries(Backend& backend, const json& arguments) {
 std::vector<Tool> sql_tools() {
   using enum Parameter::Type;
   using enum Tool::Effect;
-
   return {
       {"describe_schema",
        "Lists the tables and views of a database, with their columns, constraints, indexes and triggers.", kReads,

@@ -22,6 +22,7 @@ struct SqlLogin {
   std::string grant;  // Says who got the ticket and for what, so that the session can be checked while it is open.
   bool hides_secrets = false;  // True if the session must not read the passwords of subscriptions and user mappings.
 };
+HELIUM_FIELDS(SqlLogin, id, lsn, timestamp, role, database, password, grant)
 
 class SqlTickets {
  public:

@@ -1,4 +1,4 @@
-#include "control/api/large_bodies.h"
+#include "control/api/admission.h"
 
 #include <gtest/gtest.h>
 
