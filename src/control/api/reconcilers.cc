@@ -59,8 +59,10 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       }
     });
   };
-  const auto remove_old_jobs = [](state::Cluster& cluster) {
-    jobs::remove_old_jobs(cluster, state::unix_millis());
+  const auto remove_old_jobs = [](state::Cluster& cluster) -> Status {
+    const state::UnixMillis now = state::unix_millis();
+    HELIUM_TRY(cluster.refresh());
+    jobs::remove_old_jobs(cluster, now);
     return jobs::remove_abandoned_computes(cluster);
   };
 
