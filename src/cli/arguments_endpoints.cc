@@ -1,7 +1,6 @@
 // Declares the commands for endpoints, and their options.
 #include "cli/arguments.h"
 #include "cli/remote/admin_command.h"
-#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

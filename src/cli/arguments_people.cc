@@ -2,7 +2,6 @@
 
 #include "cli/arguments.h"
 #include "cli/remote/admin_command.h"
-#include "common/base/output.h"
 #include "control/features/people/sso.h"
 
 namespace helium::cli {

@@ -1,8 +1,8 @@
 // Declares `helium diff` and `helium row-history`.
 #pragma once
 
-#include "cli/projects/project_commands.h"
 #include "cli/changes/diff_text.h"
+#include "cli/projects/project_commands.h"
 
 namespace helium::cli {
 

@@ -3,8 +3,8 @@
 
 #include <functional>
 
-#include "cli/remote/api_client.h"
 #include "cli/changes/diff_text.h"
+#include "cli/remote/api_client.h"
 
 namespace helium::cli {
 

@@ -7,10 +7,10 @@
 #include "cli/changes/diff_command.h"
 #include "cli/changes/job_wait.h"
 #include "cli/changes/merge_text.h"
-#include "common/base/output.h"
-#include "common/base/text/percent_encoding.h"
-#include "common/base/text/json.h"
 #include "cli/prompt.h"
+#include "common/base/output.h"
+#include "common/base/text/json.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium::cli {
 namespace {

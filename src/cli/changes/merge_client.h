@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "cli/projects/lookup.h"
 #include "cli/changes/diff_text.h"
+#include "cli/projects/lookup.h"
 
 namespace helium::cli {
 

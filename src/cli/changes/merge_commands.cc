@@ -4,9 +4,9 @@
 #include "cli/changes/merge_client.h"
 #include "cli/changes/merge_text.h"
 #include "cli/changes/state_argument.h"
+#include "cli/prompt.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
-#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {

@@ -1,8 +1,8 @@
 // Parses the arguments that name a state, such as "main", "main@10 minutes ago" and "main@0/16F9A00".
 #pragma once
 
-#include "cli/projects/lookup.h"
 #include "cli/changes/diff_text.h"
+#include "cli/projects/lookup.h"
 
 namespace helium::cli {
 

@@ -3,13 +3,12 @@
 
 #pragma once
 
-#include "cli/offline/commands/commands.h"
 #include "common/http/client.h"
-#include "control/core/computes/node_calls.h"
 #include "common/state/endpoint.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/node_calls.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/frozen_records.h"
-#include "control/core/computes/assignments.h"
 
 namespace helium::cli {
 

@@ -4,16 +4,16 @@
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
 #include "cli/offline/commands/backup.h"
-#include "cli/projects/project_commands.h"
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/local_server.h"
+#include "cli/offline/nodes/node_commands.h"
 #include "cli/offline/settings/config_commands.h"
+#include "cli/projects/project_commands.h"
 #include "common/base/output.h"
+#include "common/state/suggest.h"
 #include "control/admin/dispatch.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/webhooks/events.h"
-#include "common/state/suggest.h"
-#include "cli/offline/local_server.h"
-#include "cli/offline/commands/commands.h"
-#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {

@@ -2,24 +2,22 @@
 
 #include <fcntl.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 
-#include <cerrno>
 #include <csignal>
 #include <future>
 #include <thread>
 
+#include "cli/offline/commands/commands.h"
+#include "common/base/output.h"
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
-#include "common/base/output.h"
-#include "node/daemons/front.h"
-#include "control/admin/protocol.h"
-#include "control/features/backup/restore_record.h"
+#include "common/process/ports.h"
 #include "common/state/notice.h"
 #include "common/state/work_lock.h"
-#include "common/process/ports.h"
-#include "cli/offline/commands/commands.h"
+#include "control/admin/protocol.h"
+#include "control/features/backup/restore_record.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -1,9 +1,9 @@
 // Reaches helium_control on this machine through its Unix socket (docs/protocols/admin.md). The functions block.
 #pragma once
 
+#include "cli/remote/api_client.h"
 #include "common/http/message.h"
 #include "control/store/cluster.h"
-#include "cli/remote/api_client.h"
 
 namespace helium::cli {
 

@@ -6,8 +6,8 @@
 #include <algorithm>
 
 #include "common/base/log_file.h"
-#include "common/io/untrusted_file.h"
 #include "common/base/text/json.h"
+#include "common/io/untrusted_file.h"
 
 namespace helium::cli {
 namespace {

@@ -7,8 +7,8 @@
 #include <optional>
 #include <sstream>
 
-#include "common/process/process.h"
 #include "common/pg/admin_session.h"
+#include "common/process/process.h"
 
 namespace helium::cli {
 namespace {

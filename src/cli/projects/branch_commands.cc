@@ -1,10 +1,10 @@
 // Implements the subcommands of `helium branch` that manage branches.
-#include "cli/projects/project_commands.h"
 #include "cli/changes/diff_text.h"
+#include "cli/projects/project_commands.h"
+#include "cli/prompt.h"
 #include "cli/relative_time.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
-#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {

@@ -2,10 +2,10 @@
 
 #include <iostream>
 
-#include "common/base/output.h"
-#include "common/io/durable_file.h"
-#include "common/base/text/json.h"
 #include "cli/projects/project_commands.h"
+#include "common/base/output.h"
+#include "common/base/text/json.h"
+#include "common/io/durable_file.h"
 
 namespace helium::cli {
 namespace {

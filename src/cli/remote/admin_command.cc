@@ -6,10 +6,8 @@
 #include "cli/prompt.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
-#include "control/admin/dispatch.h"
-#include "control/store/documents.h"
-#include "control/store/etcd/replica.h"
 #include "control/election/forwarding.h"
+#include "control/store/documents.h"
 
 namespace helium::cli {
 namespace {

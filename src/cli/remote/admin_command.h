@@ -3,7 +3,6 @@
 #pragma once
 
 #include "cli/remote/api_command.h"
-#include "control/admin/commands.h"
 
 // Calls admin::function on the server, prints its output, and returns its Status.
 #define HELIUM_CALL(api, function, ...) \

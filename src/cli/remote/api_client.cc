@@ -6,7 +6,6 @@
 #include "common/base/text/json.h"
 #include "common/base/threads/backoff.h"
 #include "control/store/documents.h"
-#include "control/store/cluster.h"
 
 namespace helium::cli {
 namespace {

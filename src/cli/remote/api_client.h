@@ -7,8 +7,8 @@
 #include <string>
 
 #include "cli/remote/contexts.h"
-#include "common/http/remote_client.h"
 #include "common/http/client.h"
+#include "common/http/remote_client.h"
 #include "control/admin/commands.h"
 
 namespace helium::cli {

@@ -1,7 +1,6 @@
 #include "cli/remote/api_command.h"
 
 #include "common/base/output.h"
-#include "control/admin/text.h"
 #include "common/state/table.h"
 
 namespace helium::cli {

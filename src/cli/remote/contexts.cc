@@ -6,9 +6,9 @@
 #include <cstdlib>
 #include <regex>
 
-#include "common/io/durable_file.h"
-#include "common/base/text/json.h"
 #include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "common/io/durable_file.h"
 
 namespace helium::cli {
 

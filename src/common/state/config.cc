@@ -5,11 +5,9 @@
 #include <algorithm>
 #include <array>
 #include <atomic>
-#include <map>
 
 #include "common/base/format_version.h"
 #include "common/base/quantity.h"
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/state/names.h"
 #include "common/state/release.h"

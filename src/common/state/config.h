@@ -26,8 +26,8 @@
 #include "common/object_store/location.h"
 #include "common/state/nodes.h"
 #include "common/state/project.h"
-#include "common/state/shared_list.h"
 #include "common/state/settings/declarations.h"
+#include "common/state/shared_list.h"
 #include "common/wire/membership.h"
 
 namespace helium::wire {

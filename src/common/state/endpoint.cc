@@ -3,7 +3,6 @@
 #include <signal.h>
 
 #include <nlohmann/json.hpp>
-#include <string>
 
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"

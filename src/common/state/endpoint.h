@@ -10,10 +10,10 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
-#include "common/wire/endpoint_mode.h"
 #include "common/state/cluster_dir.h"
 #include "common/state/config.h"
 #include "common/wire/compute_units.h"
+#include "common/wire/endpoint_mode.h"
 
 namespace helium::state {
 

@@ -2,10 +2,9 @@
 
 #include <chrono>
 
-#include "common/base/threads/mutex.h"
-#include "common/base/threads/thread.h"
 #include "common/base/output.h"
 #include "common/base/threads/blocking_check.h"
+#include "common/base/threads/thread.h"
 
 namespace helium::state {
 namespace {

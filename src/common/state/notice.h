@@ -8,8 +8,8 @@
 #include <string>
 #include <thread>
 
-#include "common/base/threads/mutex.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::state {
 

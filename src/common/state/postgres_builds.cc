@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "common/base/pg_version.h"
 #include "common/base/crc32c.h"
+#include "common/base/pg_version.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 

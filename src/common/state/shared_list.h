@@ -12,7 +12,6 @@
 #pragma once
 
 #include <algorithm>
-#include <functional>
 #include <iterator>
 #include <memory>
 #include <vector>

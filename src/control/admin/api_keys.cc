@@ -6,15 +6,13 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/timestamp.h"
+#include "common/state/table.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/clients/timelines.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/features/people/audit_log.h"
-#include "common/state/work_lock.h"
 #include "node/daemons/front.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

@@ -1,12 +1,12 @@
 #include "control/admin/changes.h"
 
 #include "common/base/output.h"
+#include "common/state/error_codes.h"
+#include "common/state/notice.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/features/people/audit_log.h"
 #include "control/features/people/users.h"
-#include "common/state/error_codes.h"
-#include "common/state/notice.h"
 
 namespace helium::admin {
 

@@ -4,11 +4,11 @@
 
 #include <string>
 
+#include "control/admin/protocol.h"
 #include "control/clients/branch_point.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/command_operations.h"
-#include "control/admin/protocol.h"
 
 namespace helium::admin {
 

@@ -3,14 +3,14 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/base/text/percent_encoding.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
 #include "control/admin/commands.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/replica.h"
-#include "common/state/names.h"
 #include "node/endpoints/agents.h"
 
 namespace helium::admin {

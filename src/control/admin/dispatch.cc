@@ -2,13 +2,13 @@
 
 #include <atomic>
 
+#include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
-#include "control/admin/commands.h"
 #include "common/state/error_codes.h"
-#include "common/base/failpoint.h"
 #include "common/state/notice.h"
+#include "control/admin/commands.h"
 #include <boost/preprocessor/stringize.hpp>
 
 namespace helium::admin {

@@ -9,9 +9,11 @@
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
 #include "common/process/ports.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
+#include "common/state/table.h"
 #include "control/admin/changes.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
@@ -23,12 +25,9 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/names.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/agents.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

@@ -3,12 +3,11 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
-#include "control/admin/commands.h"
-#include "control/admin/text.h"
-#include "control/core/computes/node_calls.h"
 #include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
 #include "common/state/table.h"
+#include "control/admin/commands.h"
+#include "control/core/computes/node_calls.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::admin {
 namespace {

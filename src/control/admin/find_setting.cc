@@ -4,10 +4,10 @@
 
 #include <map>
 
-#include "control/admin/commands.h"
-#include "control/core/endpoints/inherited_settings.h"
 #include "common/state/names.h"
 #include "common/state/suggest.h"
+#include "control/admin/commands.h"
+#include "control/core/endpoints/inherited_settings.h"
 
 namespace helium::admin {
 namespace {

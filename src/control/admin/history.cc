@@ -3,13 +3,12 @@
 
 #include "common/base/output.h"
 #include "common/base/quantity.h"
+#include "common/state/notice.h"
+#include "common/state/table.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/hidden_snapshots.h"
-#include "common/state/notice.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

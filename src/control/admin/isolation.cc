@@ -1,6 +1,7 @@
 // Implements `helium cluster isolate`.
 
 #include "common/base/output.h"
+#include "common/state/endpoint.h"
 #include "control/admin/changes.h"
 #include "control/admin/commands.h"
 #include "control/core/catalog/catalog.h"
@@ -9,7 +10,6 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/nodes/orders.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/compute_messages.h"

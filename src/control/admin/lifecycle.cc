@@ -4,6 +4,9 @@
 #include <algorithm>
 
 #include "common/base/output.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
+#include "common/state/notice.h"
 #include "control/admin/changes.h"
 #include "control/admin/commands.h"
 #include "control/clients/storage_api.h"
@@ -13,10 +16,7 @@
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/hidden_snapshots.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/names.h"
-#include "common/state/notice.h"
 
 namespace helium::admin {
 namespace {

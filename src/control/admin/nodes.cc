@@ -2,34 +2,30 @@
 // placement` and `finalize`.
 
 #include <algorithm>
-#include <filesystem>
 #include <fmt/format.h>
-#include <optional>
 #include <set>
 #include <string>
 #include <thread>
 
 #include "common/base/ids.h"
 #include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/http/client.h"
+#include "common/state/endpoint.h"
+#include "common/state/notice.h"
+#include "common/state/table.h"
 #include "control/admin/commands.h"
 #include "control/admin/nodes.h"
-#include "control/admin/text.h"
-#include "control/features/backup/state_upload.h"
-#include "control/controller/node_overview.h"
+#include "control/controller/records.h"
 #include "control/core/computes/compute_moves.h"
+#include "control/features/backup/state_upload.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
 #include "control/nodes/releases.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/replica.h"
-#include "common/state/notice.h"
-#include "common/state/table.h"
-#include "common/base/quantity.h"
-#include "common/http/client.h"
-#include "control/controller/records.h"
 
 namespace helium::admin {
 namespace {

@@ -2,14 +2,13 @@
 // nobody can sign in.
 
 #include "common/base/output.h"
+#include "common/state/table.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/clients/timelines.h"
 #include "control/features/people/audit_log.h"
 #include "control/features/people/invitations.h"
 #include "control/features/people/sessions.h"
 #include "control/features/people/sso.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

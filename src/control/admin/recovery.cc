@@ -1,22 +1,19 @@
 // Implements `helium cluster confirm`, and `helium timeline recover`, `adopt` and `rebuild`. A rebuild recreates the
 // pageserver's data for a branch from the branch's WAL.
 
-#include <chrono>
-#include <filesystem>
-
 #include "common/base/output.h"
 #include "control/admin/commands.h"
-#include "control/features/backup/restore_record.h"
 #include "control/clients/timelines.h"
+#include "control/features/backup/restore_record.h"
 #include "control/restore/branch_recovery.h"
 #include <algorithm>
 #include <nlohmann/json.hpp>
 #include <vector>
+#include "common/state/endpoint.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::admin {

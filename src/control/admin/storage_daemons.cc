@@ -2,19 +2,17 @@
 
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/admin/commands.h"
-#include "control/admin/nodes.h"
-#include "control/core/safekeeper_change.h"
-#include "control/store/endpoint_records.h"
+#include "common/state/notice.h"
 #include "common/state/work_lock.h"
-#include <algorithm>
+#include "control/admin/commands.h"
+#include "control/clients/history_check.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/operations/migration.h"
-#include "common/state/notice.h"
-#include "control/clients/history_check.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/command_operations.h"
+#include "control/core/operations/migration.h"
+#include "control/core/safekeeper_change.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::admin {
 namespace {

@@ -3,12 +3,14 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <set>
 
 #include "common/base/output.h"
 #include "common/io/pg_distribution.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
+#include "common/state/table.h"
 #include "control/admin/changes.h"
 #include "control/admin/commands.h"
 #include "control/admin/text.h"
@@ -18,9 +20,6 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/hidden_snapshots.h"
-#include "common/state/postgres_builds.h"
-#include "common/state/notice.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

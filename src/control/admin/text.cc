@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "common/base/check.h"
-
 namespace helium::admin {
 namespace {
 

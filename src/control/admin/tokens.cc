@@ -1,6 +1,5 @@
 // Implements `helium auth rotate`, `token` and `revoke`, and the commands for join tokens.
 
-#include <fmt/format.h>
 #include <string>
 #include <thread>
 #include <vector>
@@ -9,16 +8,15 @@
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
 #include "control/admin/commands.h"
 #include "control/admin/nodes.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/node_calls.h"
-#include "control/nodes/join_tokens.h"
-#include "control/nodes/node_rules.h"
-#include "control/nodes/orders.h"
-#include "common/state/names.h"
-#include "common/state/work_lock.h"
 #include "control/election/etcd_trust.h"
+#include "control/nodes/join_tokens.h"
+#include "control/nodes/orders.h"
 
 namespace helium::admin {
 

@@ -10,17 +10,16 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
+#include "common/state/endpoint.h"
+#include "common/state/notice.h"
+#include "common/state/table.h"
 #include "control/admin/commands.h"
-#include "control/admin/text.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/node_calls.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/notice.h"
-#include "common/state/table.h"
 
 namespace helium::admin {
 namespace {

@@ -1,12 +1,12 @@
 #include "control/api/admission.h"
 
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
 #include "control/api/access/authorize.h"
 #include "control/core/quotas.h"
 #include "control/features/people/attempt_limiter.h"
 #include "control/features/people/audit_log.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {

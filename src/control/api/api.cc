@@ -4,7 +4,10 @@
 #include "common/base/log.h"
 #include "common/base/text/json.h"
 #include "common/http/target.h"
+#include "common/state/endpoint.h"
+#include "common/state/log_limiter.h"
 #include "common/wire/compute_units.h"
+#include "control/admin/dispatch.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/authorize.h"
@@ -19,10 +22,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/jwks_fetch.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/log_limiter.h"
-#include "control/admin/dispatch.h"
 
 namespace helium::api {
 namespace {

@@ -1,8 +1,8 @@
 // The request handlers of helium_control. They block and are thread safe.
 #pragma once
 
-#include "control/core/operations/engine.h"
 #include "common/http/message.h"
+#include "control/core/operations/engine.h"
 
 namespace helium::api {
 

@@ -1,10 +1,10 @@
 #include "control/api/call.h"
 
+#include "common/state/error_codes.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/authorize.h"
 #include "control/api/admission.h"
 #include "control/core/hidden_snapshots.h"
-#include "common/state/error_codes.h"
 
 namespace helium::api {
 

@@ -5,15 +5,15 @@
 // never stored, because they can contain passwords.
 #pragma once
 
+#include "common/state/config.h"
+#include "common/state/endpoint.h"
 #include "control/api/call_context.h"
 #include "control/api/input.h"
+#include "control/clients/branch_point.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/operation.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/config.h"
-#include "control/clients/branch_point.h"
 
 namespace helium::api {
 

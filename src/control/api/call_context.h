@@ -5,15 +5,15 @@
 
 #include <string>
 
+#include "common/state/endpoint.h"
 #include "control/api/access/policy.h"
 #include "control/api/input.h"
 #include "control/core/api_keys.h"
 #include "control/core/operations/engine.h"
 #include "control/core/operations/operation.h"
-#include "common/state/endpoint.h"
-#include "control/store/cluster.h"
 #include "control/features/people/session_records.h"
 #include "control/features/people/users.h"
+#include "control/store/cluster.h"
 
 namespace helium::api {
 

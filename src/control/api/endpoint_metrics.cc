@@ -3,12 +3,11 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "common/base/threads/mutex.h"
 #include "common/http/client.h"
+#include "common/state/endpoint.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
 #include "control/store/documents.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::api {

@@ -1,11 +1,10 @@
 #include "control/api/input.h"
 
-#include <charconv>
 #include <cmath>
 
-#include "common/base/timestamp.h"
-#include "common/base/text/json_depth.h"
 #include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
+#include "common/base/timestamp.h"
 
 namespace helium::api {
 

@@ -10,6 +10,8 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/pg/server_roles.h"
+#include "common/state/endpoint.h"
+#include "common/state/log_limiter.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
 #include "control/api/admission.h"
@@ -20,9 +22,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/features/mcp/protocol.h"
 #include "control/features/merges/merge_store.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/log_limiter.h"
 
 namespace helium::api {
 namespace {

@@ -2,13 +2,11 @@
 
 #include <utility>
 
-#include "control/clients/health_check.h"
+#include "common/state/endpoint.h"
 #include "control/clients/recovery_point.h"
-#include "control/features/backup/state_upload.h"
-#include <set>
 #include "control/clients/storage_api.h"
 #include "control/core/computes/assignments.h"
-#include "common/state/endpoint.h"
+#include "control/features/backup/state_upload.h"
 
 namespace helium::api {
 namespace {

@@ -8,9 +8,9 @@
 #include <map>
 
 #include "control/clients/health_check.h"
+#include "control/core/operations/engine.h"
 #include "control/store/cluster.h"
 #include "control/store/tenants/tenant_watch.h"
-#include "control/core/operations/engine.h"
 
 namespace helium::api {
 

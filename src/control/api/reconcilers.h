@@ -4,7 +4,6 @@
 #include <prometheus/registry.h>
 
 #include "control/core/housekeeper.h"
-#include "control/core/shares/work_queue.h"
 
 namespace helium::api {
 

@@ -1,6 +1,9 @@
 #include "control/api/views.h"
 
+#include "common/auth/scram.h"
 #include "common/base/log.h"
+#include "common/state/error_codes.h"
+#include "common/state/log_limiter.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call_context.h"
@@ -11,10 +14,7 @@
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/units/unit_meter.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/log_limiter.h"
 #include "control/store/history_timelines.h"
-#include "common/auth/scram.h"
 
 namespace helium::api {
 namespace {

@@ -1,10 +1,10 @@
 // Converts Helium's objects into the API's JSON. Counters that the API requires but Helium does not track are 0.
 #pragma once
 
+#include "common/state/config.h"
+#include "common/state/endpoint.h"
 #include "control/api/call.h"
 #include "control/core/operations/operation.h"
-#include "common/state/endpoint.h"
-#include "common/state/config.h"
 
 namespace helium::api {
 

@@ -7,11 +7,10 @@
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
 #include "common/pg/wal/wal_position.h"
+#include "common/state/notice.h"
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
-#include "control/clients/storage_api.h"
 #include "control/store/history_timelines.h"
-#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {

@@ -6,7 +6,6 @@
 
 #include "common/base/threads/backoff.h"
 #include "control/clients/storage_api.h"
-#include "control/store/tenants/tenant_watch.h"
 
 namespace helium::clients {
 namespace {

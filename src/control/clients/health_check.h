@@ -5,7 +5,6 @@
 
 #include <map>
 #include <string>
-#include <vector>
 
 #include "common/state/config.h"
 #include "control/clients/health.h"

@@ -6,10 +6,9 @@
 #include <set>
 #include <thread>
 
+#include "common/state/notice.h"
 #include "common/wire/quorum.h"
 #include "control/clients/now.h"
-#include "control/clients/storage_api.h"
-#include "common/state/notice.h"
 
 namespace helium::clients {
 namespace {

@@ -12,8 +12,8 @@
 #include <functional>
 
 #include "common/io/fd.h"
-#include "control/store/cluster.h"
 #include "common/state/work_lock.h"
+#include "control/store/cluster.h"
 
 namespace helium::clients {
 

@@ -7,14 +7,14 @@
 #include <memory>
 #include <thread>
 
+#include "common/base/check.h"
 #include "common/base/failpoint.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
-#include "common/wire/membership_json.h"
-#include "common/base/text/json.h"
 #include "common/state/notice.h"
+#include "common/wire/membership_json.h"
 #include "control/clients/storage_api.h"
-#include "common/base/check.h"
 
 namespace helium::clients {
 namespace {

@@ -8,7 +8,6 @@
 #include <thread>
 
 #include "common/state/notice.h"
-#include "control/clients/storage_api.h"
 #include "common/wire/quorum.h"
 
 namespace helium::clients {

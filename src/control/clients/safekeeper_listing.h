@@ -8,8 +8,8 @@
 #include <set>
 #include <string>
 
-#include "control/clients/health.h"
 #include "common/state/config.h"
+#include "control/clients/health.h"
 
 namespace helium::clients {
 

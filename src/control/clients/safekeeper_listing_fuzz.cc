@@ -2,8 +2,8 @@
 // timeline that is missing from the listing counts as lost.
 
 #include "common/base/check.h"
-#include "control/clients/safekeeper_listing.h"
 #include "common/base/text/json.h"
+#include "control/clients/safekeeper_listing.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using nlohmann::json;

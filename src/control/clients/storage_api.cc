@@ -11,10 +11,10 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
-#include "common/wire/json_reader.h"
-#include "common/wire/membership_json.h"
 #include "common/state/names.h"
 #include "common/state/notice.h"
+#include "common/wire/json_reader.h"
+#include "common/wire/membership_json.h"
 
 namespace helium::clients {
 

@@ -14,9 +14,9 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
-#include "common/wire/membership.h"
 #include "common/state/config.h"
 #include "common/state/error_codes.h"
+#include "common/wire/membership.h"
 #include "common/wire/term_history.h"
 
 namespace helium {

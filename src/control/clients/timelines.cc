@@ -5,19 +5,18 @@
 #include <algorithm>
 #include <future>
 #include <map>
-#include <set>
 
 #include "common/base/output.h"
 #include "common/io/pg_platform.h"
-#include "control/features/backup/state_upload.h"
-#include "control/clients/placement/choice.h"
-#include "control/clients/placement/missed_deletions.h"
-#include "control/clients/storage_api.h"
 #include "common/state/names.h"
 #include "common/state/notice.h"
 #include "common/state/postgres_builds.h"
 #include "common/state/suggest.h"
 #include "common/state/work_lock.h"
+#include "control/clients/placement/choice.h"
+#include "control/clients/placement/missed_deletions.h"
+#include "control/clients/storage_api.h"
+#include "control/features/backup/state_upload.h"
 
 namespace helium::clients {
 namespace {

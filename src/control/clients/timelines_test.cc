@@ -9,8 +9,8 @@
 
 #include <cstdlib>
 
-#include "common/http/server.h"
 #include "common/base/text/json.h"
+#include "common/http/server.h"
 
 namespace helium::clients {
 namespace {

@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <utility>
 
 #include "common/base/log.h"
+#include "common/state/endpoint.h"
 #include "control/controller/observation.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/placement/move_history.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::controller {

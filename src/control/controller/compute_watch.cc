@@ -7,6 +7,7 @@
 
 #include "common/base/log.h"
 #include "common/base/output.h"
+#include "common/state/endpoint.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/assignments.h"
@@ -16,9 +17,7 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/core/operations/operation_store.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "node/endpoints/compute_messages.h"
 #include "control/store/state_files.h"
 
 namespace helium::controller {

@@ -1,19 +1,15 @@
 #include "control/controller/control_peers.h"
 
 #include <algorithm>
-#include <chrono>
-#include <memory>
 #include <nlohmann/json.hpp>
-#include <set>
 #include <utility>
 
 #include "common/base/text/fields.h"
 #include "common/http/client.h"
 #include "control/clients/placement/choice.h"
 #include "control/controller/observation.h"
-#include "control/store/documents.h"
 #include "control/election/election.h"
-#include "control/election/leadership.h"
+#include "control/store/documents.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::controller {

@@ -5,12 +5,11 @@
 
 #include "common/base/log.h"
 #include "common/base/output.h"
-#include "common/base/threads/thread.h"
+#include "common/state/endpoint.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
 #include "control/core/computes/assignments.h"
-#include "common/state/endpoint.h"
 #include "control/election/election.h"
 #include "control/election/leadership.h"
 

@@ -20,7 +20,6 @@
 #include "control/placement/better_leader.h"
 #include "control/placement/move_history.h"
 #include "control/store/tenants/tenant_watch.h"
-#include "control/core/shares/work_queue.h"
 
 namespace helium::controller {
 

@@ -5,25 +5,23 @@
 #include <algorithm>
 
 #include "common/base/failpoint.h"
+#include "common/base/log.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
-#include "control/features/backup/state_upload.h"
-#include "control/clients/membership_host.h"
+#include "common/state/endpoint.h"
+#include "common/state/work_lock.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/fence.h"
 #include "control/core/operations/migration.h"
 #include "control/core/safekeeper_change.h"
-#include "common/state/endpoint.h"
+#include "control/features/backup/state_upload.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/client.h"
-#include "control/store/keys.h"
-#include "common/state/work_lock.h"
-#include "node/endpoints/old_primaries.h"
 #include "control/store/etcd/replica.h"
-#include "common/base/log.h"
+#include "control/store/keys.h"
+#include "node/endpoints/old_primaries.h"
 
 namespace helium::controller {
 namespace {

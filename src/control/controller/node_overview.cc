@@ -5,9 +5,8 @@
 #include <algorithm>
 
 #include "common/http/client.h"
-#include "control/nodes/control_health.h"
-#include "control/nodes/releases.h"
 #include "common/state/names.h"
+#include "control/nodes/control_health.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::controller {

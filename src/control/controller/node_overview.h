@@ -4,10 +4,10 @@
 
 #include <nlohmann/json.hpp>
 
+#include "common/state/config.h"
 #include "control/core/computes/node_calls.h"
 #include "control/nodes/releases.h"
 #include "control/placement/status.h"
-#include "common/state/config.h"
 
 namespace helium::controller {
 

@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "common/state/names.h"
-
 namespace helium::controller {
 namespace {
 

@@ -7,10 +7,10 @@
 #include <prometheus/registry.h>
 
 #include "control/controller/records.h"
+#include "control/nodes/control_health.h"
 #include "control/placement/move_history.h"
 #include "control/placement/plan.h"
 #include "control/placement/status.h"
-#include "control/nodes/control_health.h"
 
 namespace helium::controller {
 

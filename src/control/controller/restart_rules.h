@@ -4,11 +4,10 @@
 #pragma once
 
 #include <map>
-#include <set>
 
+#include "common/state/config.h"
 #include "control/core/computes/assignments.h"
 #include "control/placement/cluster_view.h"
-#include "common/state/config.h"
 #include "node/daemons/node_messages.h"
 #include "node/daemons/restart_messages.h"
 

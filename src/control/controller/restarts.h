@@ -9,7 +9,6 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/http/server.h"
-#include "control/core/computes/assignments.h"
 #include "control/core/operations/engine.h"
 #include "control/nodes/node_reports.h"
 #include "control/placement/cluster_view.h"

@@ -4,9 +4,9 @@
 #include <future>
 #include <utility>
 
+#include "common/state/endpoint.h"
 #include "control/clients/secondaries.h"
 #include "control/core/computes/assignments.h"
-#include "common/state/endpoint.h"
 
 namespace helium::controller {
 namespace {

@@ -4,8 +4,6 @@
 #include <future>
 #include <utility>
 
-#include "control/store/tenants/tenant_watch.h"
-
 namespace helium::controller {
 namespace {
 

@@ -6,10 +6,10 @@
 #include "common/base/log.h"
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
+#include "common/state/names.h"
 #include "control/core/branch_rules.h"
 #include "control/core/public_error.h"
 #include "control/store/documents.h"
-#include "common/state/names.h"
 
 namespace helium::control {
 

@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <set>
 
-#include "control/core/hidden_snapshots.h"
 #include "common/state/endpoint.h"
 #include "common/state/error_codes.h"
-#include "control/store/history_timelines.h"
 #include "common/state/names.h"
+#include "control/core/hidden_snapshots.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::control {
 namespace {

@@ -7,8 +7,8 @@
 
 #include <string_view>
 
-#include "control/core/operations/operation.h"
 #include "common/state/config.h"
+#include "control/core/operations/operation.h"
 
 namespace helium::control {
 

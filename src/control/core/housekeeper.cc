@@ -4,7 +4,8 @@
 #include <thread>
 
 #include "common/base/log.h"
-#include "control/features/backup/restore_record.h"
+#include "common/state/log_limiter.h"
+#include "control/clients/placement/choice.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/api_keys.h"
@@ -20,10 +21,9 @@
 #include "control/core/quotas.h"
 #include "control/core/units/unit_meter.h"
 #include "control/core/webhooks/events.h"
-#include "control/store/endpoint_records.h"
-#include "common/state/log_limiter.h"
+#include "control/features/backup/restore_record.h"
 #include "control/store/branch_records.h"
-#include "control/clients/placement/choice.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 namespace {

@@ -3,10 +3,9 @@
 // an endpoint or for storage is a task of its own, so one project cannot delay another.
 #pragma once
 
-#include "control/core/operations/engine.h"
+#include "common/state/endpoint.h"
 #include "control/core/operations/engine.h"
 #include "control/core/usage.h"
-#include "common/state/endpoint.h"
 #include "control/store/tenants/tenant_watch.h"
 
 namespace helium::control {

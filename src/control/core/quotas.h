@@ -3,8 +3,8 @@
 // commit, so no route can avoid them. The quotas on usage are in usage.h.
 #pragma once
 
-#include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/operation.h"
 
 namespace helium::control {
 

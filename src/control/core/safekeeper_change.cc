@@ -7,14 +7,14 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/process/ports.h"
+#include "common/state/notice.h"
+#include "common/state/work_lock.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/work_lock.h"
-#include "node/daemons/daemons.h"
 #include "control/store/keys.h"
-#include "common/state/notice.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::control {
 namespace {

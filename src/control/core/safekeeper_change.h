@@ -12,8 +12,8 @@
 
 #include "common/base/result.h"
 #include "common/wire/membership.h"
-#include "control/store/cluster.h"
 #include "control/clients/placement/member_changes.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

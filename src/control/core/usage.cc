@@ -1,10 +1,9 @@
 #include "control/core/usage.h"
 
 #include "common/base/text/fields.h"
-#include "common/base/text/json.h"
+#include "common/state/error_codes.h"
 #include "control/clients/storage_api.h"
 #include "control/store/documents.h"
-#include "common/state/error_codes.h"
 
 namespace helium::control {
 

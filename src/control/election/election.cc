@@ -5,9 +5,6 @@
 #include <atomic>
 #include <chrono>
 #include <cstdlib>
-#include <functional>
-#include <memory>
-#include <optional>
 #include <string>
 #include <thread>
 #include <utility>
@@ -16,14 +13,14 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
+#include "control/election/etcd_member.h"
+#include "control/election/leadership.h"
+#include "control/election/stopping_nodes.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/etcd/state_log.h"
 #include "control/store/keys.h"
 #include "control/store/state_files.h"
 #include "node/daemons/disk_check.h"
-#include "control/election/etcd_member.h"
-#include "control/election/leadership.h"
-#include "control/election/stopping_nodes.h"
 
 namespace helium::election {
 namespace {

@@ -6,7 +6,6 @@
 
 #include <memory>
 #include <utility>
-#include <vector>
 
 #include "common/auth/certificates.h"
 #include "common/base/ids.h"

@@ -11,16 +11,13 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdlib>
-#include <sstream>
-#include <vector>
 
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/state/error_codes.h"
 #include "control/store/etcd/client.h"
 #include "control/store/etcd/state_log.h"
-#include "control/election/etcd_trust.h"
-#include "common/state/error_codes.h"
 
 namespace helium::election {
 namespace {

@@ -8,9 +8,9 @@
 
 #include <vector>
 
-#include "node/daemons/daemons.h"
 #include "control/election/etcd_trust.h"
 #include "control/store/cluster.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::election {
 

@@ -5,13 +5,10 @@
 #include <netdb.h>
 #include <signal.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
 #include <cstdlib>
-#include <sstream>
 #include <vector>
 
 #include "common/base/log.h"

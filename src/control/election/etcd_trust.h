@@ -7,9 +7,9 @@
 #include <map>
 #include <string>
 
+#include "control/store/cluster.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/etcd_daemon.h"
-#include "control/store/cluster.h"
 
 namespace helium::election {
 

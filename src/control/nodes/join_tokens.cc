@@ -5,9 +5,9 @@
 #include <algorithm>
 
 #include "common/auth/random.h"
+#include "common/base/text/fields.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/releases.h"
-#include "common/base/text/fields.h"
 
 namespace helium::nodes {
 

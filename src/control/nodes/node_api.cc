@@ -9,6 +9,10 @@
 #include "common/auth/node_identity.h"
 #include "common/base/log.h"
 #include "common/io/pg_distribution.h"
+#include "control/election/election.h"
+#include "control/election/etcd_member.h"
+#include "control/election/forwarding.h"
+#include "control/election/leadership.h"
 #include "control/features/backup/state_upload.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
@@ -17,10 +21,6 @@
 #include "control/nodes/releases.h"
 #include "control/store/etcd/external.h"
 #include "control/store/keys.h"
-#include "control/election/election.h"
-#include "control/election/etcd_member.h"
-#include "control/election/forwarding.h"
-#include "control/election/leadership.h"
 
 namespace helium::nodes {
 namespace {

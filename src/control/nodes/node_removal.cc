@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "control/clients/health_check.h"
-#include "control/store/keys.h"
 #include "control/election/etcd_member.h"
+#include "control/store/keys.h"
 
 namespace helium::nodes {
 

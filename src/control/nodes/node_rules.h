@@ -5,8 +5,8 @@
 
 #include <functional>
 
-#include "control/clients/placement/member_changes.h"
 #include "common/state/config.h"
+#include "control/clients/placement/member_changes.h"
 
 namespace helium::nodes {
 

@@ -7,8 +7,8 @@
 #include "common/auth/credentials.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
-#include "control/features/backup/state_upload.h"
 #include "common/state/names.h"
+#include "control/features/backup/state_upload.h"
 #include "control/store/state_files.h"
 #include "node/daemons/takeover.h"
 

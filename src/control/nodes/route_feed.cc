@@ -15,8 +15,8 @@
 #include "common/io/durable_file.h"
 #include "common/wire/route.h"
 #include "control/election/leadership.h"
-#include "node/daemons/relay_client.h"
 #include "control/nodes/node_api.h"
+#include "node/daemons/relay_client.h"
 
 namespace helium::nodes {
 namespace {

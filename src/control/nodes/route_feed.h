@@ -7,7 +7,6 @@
 
 #include <map>
 #include <optional>
-#include <vector>
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"

@@ -1,20 +1,18 @@
 #include "control/restore/backup_check.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 
 #include <cerrno>
 
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/process/spawn.h"
 #include "common/wire/json_reader.h"
 #include "control/clients/timelines.h"
 #include "control/restore/parallel.h"
-#include "control/store/cluster.h"
 #include "control/store/history_timelines.h"
-#include "common/base/text/json.h"
 
 namespace helium::restore {
 namespace {

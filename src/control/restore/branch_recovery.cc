@@ -4,21 +4,20 @@
 
 #include <algorithm>
 #include <chrono>
-#include <nlohmann/json.hpp>
 
 #include "common/base/output.h"
-#include "control/features/backup/restore_record.h"
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
+#include "common/state/work_lock.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
-#include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
+#include "control/features/backup/restore_record.h"
 #include "control/restore/storage_recovery.h"
+#include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
-#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::restore {

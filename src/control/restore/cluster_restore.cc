@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <chrono>
 #include <iterator>
-#include <map>
 #include <set>
 #include <thread>
 
@@ -16,26 +15,26 @@
 #include "common/io/durable_file.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
-#include "control/features/backup/restore_record.h"
-#include "control/features/backup/state_archive.h"
-#include "control/features/backup/state_upload.h"
+#include "common/state/endpoint.h"
+#include "common/state/release.h"
+#include "common/state/work_lock.h"
 #include "control/clients/assignment.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
-#include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
+#include "control/features/backup/restore_record.h"
+#include "control/features/backup/state_archive.h"
+#include "control/features/backup/state_upload.h"
 #include "control/restore/backup_check.h"
 #include "control/restore/node_adoption.h"
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
-#include "common/state/release.h"
+#include "control/store/endpoint_records.h"
+#include "control/store/keys.h"
 #include "control/store/record_store.h"
 #include "control/store/state_files.h"
-#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "control/store/keys.h"
 
 namespace helium::restore {
 namespace {

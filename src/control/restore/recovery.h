@@ -2,13 +2,12 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <vector>
 
+#include "common/state/config.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/operation.h"
-#include "common/state/config.h"
 
 namespace helium::restore {
 

@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "control/core/branch_rules.h"
-#include "control/restore/restored_config.h"
 #include "control/restore/recovery.h"
+#include "control/restore/restored_config.h"
 
 namespace helium::restore {
 namespace {

@@ -2,16 +2,15 @@
 
 #include <fmt/format.h>
 
-#include <set>
 #include <vector>
 
 #include "common/io/pg_distribution.h"
 #include "common/process/ports.h"
 #include <algorithm>
+#include "common/state/names.h"
 #include "control/clients/timelines.h"
 #include "control/nodes/node_rules.h"
 #include "control/store/history_timelines.h"
-#include "common/state/names.h"
 
 namespace helium::restore {
 namespace {

@@ -9,8 +9,9 @@
 #include <thread>
 
 #include "common/base/output.h"
-#include "common/base/text/json.h"
 #include "common/http/client.h"
+#include "common/state/error_codes.h"
+#include "common/state/notice.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/quorum.h"
 #include "control/clients/branch_point.h"
@@ -18,10 +19,8 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/operation_store.h"
-#include "common/state/error_codes.h"
 #include "control/store/etcd/client.h"
 #include "control/store/history_timelines.h"
-#include "common/state/notice.h"
 #include "node/daemons/daemons.h"
 
 namespace helium::restore {

@@ -6,6 +6,7 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/io/pg_distribution.h"
+#include "common/io/pg_platform.h"
 #include "common/state/postgres_builds.h"
 #include "control/api/api.h"
 #include "control/api/reconcilers.h"
@@ -14,7 +15,6 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/operations/operation_store.h"
 #include "control/store/endpoint_records.h"
-#include "common/io/pg_platform.h"
 
 namespace helium::control {
 namespace {

@@ -2,27 +2,22 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
 #include <cstdlib>
 #include <set>
 #include <thread>
 
-#include "common/auth/credentials.h"
-#include "common/auth/identity.h"
 #include "common/auth/node_identity.h"
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/state/work_lock.h"
 #include "control/store/branch_records.h"
 #include "control/store/etcd/replica.h"
-#include "common/state/release.h"
 #include "control/store/state_files.h"
-#include "common/state/work_lock.h"
 
 namespace helium::state {
 namespace {

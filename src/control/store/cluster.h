@@ -8,14 +8,13 @@
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <optional>
 #include <string>
 
 #include "common/base/result.h"
 #include "common/base/threads/blocking_check.h"
 #include "common/io/fd.h"
-#include "control/store/state_store.h"
 #include "common/state/cluster_dir.h"
+#include "control/store/state_store.h"
 
 namespace helium::state {
 

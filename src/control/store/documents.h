@@ -1,12 +1,9 @@
 // Converts values to and from the JSON bodies of documents in control.db. Errors: kCorrupt, and those of StateStore.
 #pragma once
 
-#include <fmt/format.h>
-
-#include "common/base/text/json.h"
-#include "control/store/cluster.h"
-#include "common/state/json_documents.h"
 #include "common/state/error_codes.h"
+#include "common/state/json_documents.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

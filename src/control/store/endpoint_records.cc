@@ -3,15 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cerrno>
 
 #include "common/base/output.h"
-#include "common/base/text/json.h"
-#include "control/store/documents.h"
 #include "common/state/names.h"
+#include "common/state/suggest.h"
+#include "control/store/documents.h"
 #include "control/store/state_files.h"
 #include "control/store/state_store.h"
-#include "common/state/suggest.h"
 
 namespace helium::control {
 namespace {

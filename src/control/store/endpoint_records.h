@@ -7,9 +7,9 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
+#include "common/state/config.h"
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"
-#include "common/state/config.h"
 
 namespace helium::control {
 

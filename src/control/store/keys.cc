@@ -4,7 +4,6 @@
 
 #include "common/auth/random.h"
 #include "common/base/output.h"
-#include "common/io/durable_file.h"
 #include "common/state/config.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/pgpass.h"

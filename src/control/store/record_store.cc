@@ -13,10 +13,10 @@
 
 #include "common/base/format_version.h"
 #include "common/io/durable_file.h"
+#include "common/state/error_codes.h"
 #include "control/store/etcd/client.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/etcd/state_log.h"
-#include "common/state/error_codes.h"
 
 namespace helium::state {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "common/base/text/json.h"
 #include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "common/state/json_documents.h"
 
 namespace helium::state {

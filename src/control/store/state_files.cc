@@ -11,11 +11,11 @@
 #include "common/base/failpoint.h"
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
-#include "control/store/etcd/replica.h"
-#include "common/state/settings/settings.h"
-#include "control/store/sqlite/state_columns.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/settings/settings.h"
 #include "common/state/work_lock.h"
+#include "control/store/etcd/replica.h"
+#include "control/store/sqlite/state_columns.h"
 
 namespace helium::state {
 namespace {

@@ -9,13 +9,10 @@
 
 #include <functional>
 #include <limits>
-#include <optional>
 #include <string>
 
-#include "common/state/config.h"
-#include "control/store/record_store.h"
-#include "control/store/state_store.h"
 #include "common/state/error_codes.h"
+#include "control/store/state_store.h"
 
 namespace helium::state {
 

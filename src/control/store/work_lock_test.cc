@@ -10,11 +10,11 @@
 #include <future>
 #include <thread>
 
+#include "common/base/failpoint.h"
 #include "common/io/net.h"
 #include "common/object_store/open_store.h"
 #include "common/process/process.h"
 #include "common/state/notice.h"
-#include "common/base/failpoint.h"
 #include "control/store/cluster.h"
 
 namespace helium::state {

@@ -18,10 +18,10 @@
 #include "common/io/untrusted_file.h"
 #include "common/process/ports.h"
 #include "common/state/names.h"
+#include "common/state/notice.h"
 #include "common/state/postgres_builds.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/daemons/node_marker.h"
-#include "common/state/notice.h"
 
 namespace helium::node {
 namespace {

@@ -6,10 +6,9 @@
 
 #include "common/auth/base64.h"
 #include "common/auth/node_identity.h"
-#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
-#include "common/wire/relay/relay.h"
 #include "common/state/names.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::node {
 namespace {

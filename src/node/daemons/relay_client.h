@@ -11,8 +11,8 @@
 #include <thread>
 
 #include "common/auth/channel.h"
-#include "common/wire/relay/relay.h"
 #include "common/state/nodes.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::node {
 

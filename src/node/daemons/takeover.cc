@@ -2,7 +2,6 @@
 
 #include "common/auth/signature.h"
 #include "common/base/sha256.h"
-#include "common/base/text/fields.h"
 
 namespace helium::node {
 namespace {

@@ -9,20 +9,17 @@
 
 #include <cstdio>
 #include <fstream>
-#include <string>
 
 #include "common/base/output.h"
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/base/text/percent_encoding.h"
-#include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
 #include "common/process/ports.h"
-#include "common/wire/endpoint_sockets.h"
-#include "common/wire/proxy_link.h"
 #include "common/state/endpoint_file.h"
 #include "common/state/names.h"
+#include "common/wire/endpoint_sockets.h"
+#include "common/wire/proxy_link.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/frozen_records.h"
 

@@ -6,12 +6,11 @@
 #include <string>
 
 #include "common/auth/identity.h"
-#include "common/base/ids.h"
 #include "common/base/result.h"
-#include "common/state/endpoint.h"
-#include "common/state/cluster_dir.h"
-#include "node/endpoints/saved_assignments.h"
 #include "common/http/client.h"
+#include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::node {
 

@@ -8,8 +8,8 @@
 
 #include <string>
 
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/compute_messages.h"
 

@@ -1,9 +1,8 @@
 #include "node/endpoints/compute_messages.h"
 
-#include "common/base/text/fields.h"
+#include "common/auth/credentials.h"
 #include "common/base/text/json.h"
 #include "node/daemons/node_messages.h"
-#include "common/auth/credentials.h"
 
 namespace helium::wire {
 HELIUM_FIELDS(ComputeUnits, min, max)

@@ -8,10 +8,10 @@
 #include <cerrno>
 #include <optional>
 
+#include "common/io/entry_names.h"
 #include "common/wire/endpoint_sockets.h"
 #include "common/wire/proxy_link.h"
 #include "node/limits/cgroup.h"
-#include "common/io/entry_names.h"
 
 namespace helium::node {
 namespace {

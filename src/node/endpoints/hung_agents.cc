@@ -13,7 +13,6 @@
 
 #include "common/base/log.h"
 #include "common/base/output.h"
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"

@@ -8,10 +8,8 @@
 #include <chrono>
 #include <optional>
 
-#include "common/base/ids.h"
-#include "common/base/result.h"
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
 
 namespace helium::node {
 

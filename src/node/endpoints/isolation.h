@@ -7,9 +7,9 @@
 
 #include <filesystem>
 
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
 #include "common/state/config.h"
+#include "common/state/endpoint.h"
 
 namespace helium::node {
 

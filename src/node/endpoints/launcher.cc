@@ -7,12 +7,9 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <string>
 
 #include "common/base/log.h"
 #include "common/base/output.h"
-#include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "common/process/environment.h"
 #include "common/wire/agent_heartbeat.h"
 #include "node/daemons/disk_reserve.h"

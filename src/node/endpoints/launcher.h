@@ -6,11 +6,10 @@
 #include <string>
 #include <vector>
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/process/spawn.h"
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
 #include "common/state/work_lock.h"
 #include "node/endpoints/agents.h"
 

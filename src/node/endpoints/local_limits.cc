@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
 #include "common/base/quantity.h"

@@ -5,9 +5,9 @@
 
 #pragma once
 
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
 #include "common/state/config.h"
+#include "common/state/endpoint.h"
 #include "common/state/work_lock.h"
 #include "node/limits/endpoint_groups.h"
 

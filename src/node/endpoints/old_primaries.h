@@ -4,8 +4,8 @@
 
 #pragma once
 
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
 
 namespace helium::node {
 

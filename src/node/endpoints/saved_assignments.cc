@@ -1,19 +1,16 @@
 #include "node/endpoints/saved_assignments.h"
 
 #include <csignal>
-#include <filesystem>
 #include <nlohmann/json.hpp>
-#include <set>
 #include <utility>
 
 #include "common/auth/keyring.h"
 #include "common/base/log.h"
 #include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
+#include "common/io/entry_names.h"
 #include "common/state/json_documents.h"
 #include "common/state/names.h"
-#include "common/io/entry_names.h"
 
 namespace helium::node {
 

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "common/auth/credentials.h"
-#include "common/state/endpoint.h"
 #include "common/state/cluster_dir.h"
+#include "common/state/endpoint.h"
 #include "common/state/work_lock.h"
 #include "node/endpoints/endpoint_machine.h"
 

@@ -5,9 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <string>
 
-#include "common/base/text/json.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"

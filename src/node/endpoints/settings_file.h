@@ -5,7 +5,6 @@
 #include <functional>
 #include <string>
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/state/cluster_dir.h"
 

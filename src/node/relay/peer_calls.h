@@ -4,13 +4,11 @@
 #pragma once
 
 #include <atomic>
-#include <vector>
 
 #include "common/auth/channel.h"
 #include "common/auth/idle_channels.h"
-#include "common/base/threads/mutex.h"
-#include "common/wire/relay/relay.h"
 #include "common/state/nodes.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::relay {
 

@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "common/auth/claims.h"
-#include "common/wire/relay/relay.h"
 #include "common/state/nodes.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::relay {
 

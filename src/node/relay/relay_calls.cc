@@ -1,7 +1,5 @@
 // The requests that get one response.
 
-#include <fcntl.h>
-
 #include <array>
 #include <memory>
 

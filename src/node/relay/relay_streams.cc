@@ -12,7 +12,6 @@
 #include "common/io/unix_socket.h"
 #include "common/wire/endpoint_sockets.h"
 #include "common/wire/proxy_link.h"
-#include "node/daemons/relay_client.h"
 #include "node/relay/relay.h"
 
 namespace helium::relay {

@@ -13,7 +13,6 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
-#include "common/io/fd.h"
 #include "node/daemons/relay_messages.h"
 #include "node/relay/known_nodes.h"
 

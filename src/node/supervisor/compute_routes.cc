@@ -2,20 +2,19 @@
 
 #include <chrono>
 #include <memory>
-#include <optional>
 
 #include "common/base/threads/mutex.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_messages.h"
 #include "node/daemons/node_orders.h"
+#include "node/daemons/relay_messages.h"
 #include "node/endpoints/cache_budget.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/compute_maintenance.h"
 #include "node/endpoints/compute_messages.h"
-#include "node/endpoints/saved_assignments.h"
 #include "node/endpoints/leader_epochs.h"
-#include "node/daemons/relay_messages.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::supervisor {
 namespace {

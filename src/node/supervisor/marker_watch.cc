@@ -3,15 +3,15 @@
 #include <csignal>
 
 #include "common/base/log.h"
+#include "common/io/entry_names.h"
 #include "common/object_store/marker.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
 #include "node/daemons/etcd_daemon.h"
+#include "node/daemons/front.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/frozen_records.h"
-#include "common/io/entry_names.h"
 
 namespace helium::supervisor {
 namespace {

@@ -3,7 +3,6 @@
 
 #pragma once
 
-#include "common/base/result.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/state/cluster_dir.h"
 

@@ -5,7 +5,6 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <set>
 
 #include "common/base/threads/mutex.h"

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "common/auth/credentials.h"
 #include "common/base/log.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "node/daemons/node_orders.h"
-#include "common/auth/credentials.h"
 
 namespace helium::supervisor {
 

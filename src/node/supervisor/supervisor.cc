@@ -4,20 +4,18 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <algorithm>
-
 #include "common/base/log.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
+#include "common/io/entry_names.h"
 #include "common/state/release.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/disk_check.h"
-#include "node/daemons/front.h"
 #include "node/daemons/etcd_daemon.h"
+#include "node/daemons/front.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
-#include "common/io/entry_names.h"
 
 namespace helium::supervisor {
 namespace {

@@ -3,16 +3,13 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/offline/auth_probe.h"
-#include "common/base/output.h"
-#include "control/admin/text.h"
-#include "common/state/error_codes.h"
-#include "control/store/keys.h"
-#include "common/state/names.h"
-#include "common/state/work_lock.h"
-#include "node/daemons/daemons.h"
-#include "common/state/table.h"
 #include "cli/offline/commands/commands.h"
-#include "cli/offline/nodes/node_commands.h"
+#include "common/base/output.h"
+#include "common/state/names.h"
+#include "common/state/table.h"
+#include "common/state/work_lock.h"
+#include "control/store/keys.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 namespace {

@@ -2,27 +2,23 @@
 
 #include "cli/offline/commands/backup.h"
 
-#include <unistd.h>
-
 #include <chrono>
 #include <cstring>
 #include <filesystem>
 
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/nodes/node_commands.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/object_store/open_store.h"
-#include "control/admin/text.h"
+#include "common/state/table.h"
 #include "control/features/backup/restore_record.h"
 #include "control/features/backup/state_object.h"
 #include "control/features/backup/state_upload.h"
-#include "control/restore/branch_recovery.h"
 #include "control/restore/cluster_restore.h"
 #include "control/store/etcd/replica.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "common/state/table.h"
-#include "cli/offline/commands/commands.h"
-#include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {
 namespace {

@@ -4,8 +4,6 @@
 #pragma once
 
 #include "cli/remote/admin_command.h"
-#include "common/state/table.h"
-#include "node/daemons/front.h"
 #include "control/clients/health_check.h"
 
 namespace helium::cli {

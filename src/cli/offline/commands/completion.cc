@@ -3,12 +3,12 @@
 
 #include <sstream>
 
+#include "cli/offline/commands/commands.h"
 #include "cli/projects/project_commands.h"
 #include "common/base/output.h"
-#include "control/clients/timelines.h"
 #include "common/state/endpoint.h"
+#include "control/clients/timelines.h"
 #include "control/store/endpoint_records.h"
-#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {

@@ -9,12 +9,12 @@
 #include <sstream>
 
 #include "cli/offline/commands/backup.h"
+#include "cli/offline/commands/commands.h"
 #include "cli/offline/psql_session.h"
 #include "common/base/output.h"
-#include "control/core/computes/endpoint_sockets.h"
 #include "common/state/endpoint.h"
+#include "control/core/computes/endpoint_sockets.h"
 #include "control/store/endpoint_records.h"
-#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {

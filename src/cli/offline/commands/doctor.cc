@@ -2,9 +2,10 @@
 
 #include <sys/resource.h>
 
-#include "cli/offline/auth_probe.h"
 #include "cli/colour.h"
+#include "cli/offline/auth_probe.h"
 #include "cli/offline/commands/backup.h"
+#include "cli/offline/commands/commands.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
@@ -12,8 +13,8 @@
 #include "common/io/privileges.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/features/backup/restore_record.h"
-#include "control/clients/health_check.h"
+#include "common/state/endpoint.h"
+#include "common/state/postgres_builds.h"
 #include "control/clients/history_check.h"
 #include "control/clients/recovery_point.h"
 #include "control/clients/storage_api.h"
@@ -23,20 +24,17 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/stale_deletion.h"
-#include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
+#include "control/features/backup/restore_record.h"
 #include "control/store/branch_records.h"
+#include "control/store/endpoint_records.h"
 #include "control/store/pgpass.h"
-#include "common/state/postgres_builds.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/disk_reserve.h"
 #include "node/daemons/front.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "cli/offline/commands/commands.h"
 #include <algorithm>
-#include "control/core/computes/assignments.h"
 #include "cli/offline/nodes/node_commands.h"
 
 namespace helium::cli {

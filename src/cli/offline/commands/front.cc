@@ -1,18 +1,16 @@
 // Implements `helium ca`, `control` and `proxy`.
 
-#include <nlohmann/json.hpp>
-
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/local_server.h"
 #include "cli/offline/settings/config_commands.h"
 #include "common/auth/certificates.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/state/work_lock.h"
 #include "control/core/endpoints/routes.h"
 #include "control/store/etcd/replica.h"
-#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "cli/offline/local_server.h"
-#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {

@@ -6,18 +6,18 @@
 #include <ranges>
 
 #include "cli/colour.h"
-#include "cli/offline/log_reader.h"
-#include "common/base/daemon.h"
-#include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
-#include "common/state/names.h"
-#include "node/daemons/daemons.h"
-#include "node/daemons/front.h"
-#include "control/core/computes/assignments.h"
 #include "cli/offline/commands/commands.h"
+#include "cli/offline/log_reader.h"
 #include "cli/remote/admin_command.h"
+#include "common/base/daemon.h"
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
+#include "control/core/computes/assignments.h"
+#include "control/store/endpoint_records.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -6,8 +6,9 @@
 #include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "common/http/socket_address.h"
+#include "common/state/endpoint.h"
+#include "common/state/table.h"
 #include "control/admin/nodes.h"
-#include "control/admin/text.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/recovery_point.h"
@@ -17,14 +18,12 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/shares/work_queue.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "common/state/table.h"
 #include <algorithm>
-#include "control/core/computes/assignments.h"
 #include "cli/offline/nodes/node_commands.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::cli {
 namespace {

@@ -2,20 +2,15 @@
 
 #include <fmt/format.h>
 
-#include <cerrno>
-
 #include "cli/offline/commands/commands.h"
 #include "common/base/output.h"
-#include "common/base/text/json.h"
-#include "control/admin/nodes.h"
-#include "control/admin/text.h"
+#include "common/state/table.h"
+#include "common/state/work_lock.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "common/state/work_lock.h"
+#include "control/store/keys.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
-#include "control/store/keys.h"
-#include "common/state/table.h"
 
 namespace helium::cli {
 namespace {

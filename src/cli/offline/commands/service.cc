@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cli/offline/commands/commands.h"
 #include "common/base/daemon.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
@@ -11,7 +12,6 @@
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "cli/offline/commands/commands.h"
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <cstddef>

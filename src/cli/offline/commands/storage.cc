@@ -1,23 +1,18 @@
 // Implements the commands of `helium admin` for pageservers, the broker and layer files, and `stop` and `status` of all
 // daemons.
 
-#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "cli/offline/commands/commands.h"
+#include "cli/offline/local_server.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/admin/nodes.h"
-#include "control/admin/text.h"
-#include "control/clients/storage_api.h"
-#include "control/core/operations/migration.h"
 #include "common/state/endpoint.h"
-#include "control/store/endpoint_records.h"
-#include "common/state/work_lock.h"
-#include "node/daemons/daemons.h"
 #include "common/state/table.h"
+#include "common/state/work_lock.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "cli/offline/local_server.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 namespace {

@@ -10,21 +10,20 @@
 #include <csignal>
 #include <thread>
 
+#include "cli/offline/commands/commands.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
-#include "control/store/documents.h"
+#include "common/state/notice.h"
+#include "common/state/postgres_builds.h"
 #include "control/clients/imports.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/catalog/catalog.h"
-#include "control/store/etcd/replica.h"
-#include "common/state/notice.h"
-#include "common/state/postgres_builds.h"
-#include "node/endpoints/launcher.h"
+#include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
-#include "cli/offline/commands/commands.h"
+#include "control/store/etcd/replica.h"
+#include "node/endpoints/launcher.h"
 
 namespace helium::cli {
 namespace {

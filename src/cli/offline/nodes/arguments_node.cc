@@ -5,14 +5,13 @@
 #include <iostream>
 #include <thread>
 #include <string>
-#include <vector>
 
+#include "cli/offline/commands/commands.h"
 #include "cli/offline/nodes/node_commands.h"
+#include "cli/prompt.h"
 #include "common/base/output.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
-#include "cli/offline/commands/commands.h"
-#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {

@@ -11,26 +11,21 @@
 #include "common/auth/node_identity.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
+#include "common/state/endpoint.h"
+#include "common/state/release.h"
 #include "control/core/computes/node_calls.h"
 #include "control/nodes/node_rules.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/release.h"
 #include "node/daemons/daemons.h"
 #include <fmt/format.h>
-#include <algorithm>
 #include <filesystem>
 #include <optional>
 #include <string>
-#include "cli/prompt.h"
-#include "cli/offline/settings/config_commands.h"
 #include "common/base/ids.h"
+#include "control/election/etcd_member.h"
 #include "control/store/etcd/external.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/etcd/state_log.h"
-#include "control/election/etcd_member.h"
-#include "control/election/etcd_trust.h"
 
 namespace helium::cli {
 namespace {

@@ -17,12 +17,11 @@
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
+#include "control/election/etcd_member.h"
 #include "control/nodes/node_rules.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/record_store.h"
 #include "node/daemons/daemons.h"
-#include "control/election/etcd_member.h"
-#include "control/election/etcd_trust.h"
 #include "node/daemons/node_orders.h"
 
 namespace helium::cli {

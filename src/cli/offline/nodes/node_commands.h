@@ -3,9 +3,8 @@
 #pragma once
 
 #include "control/store/cluster.h"
-#include "node/daemons/node_messages.h"
 #include "control/store/etcd/external.h"
-#include "cli/offline/commands/commands.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::cli {
 

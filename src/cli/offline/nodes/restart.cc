@@ -9,16 +9,15 @@
 #include <string>
 #include <thread>
 #include <utility>
-#include <vector>
 
 #include "cli/offline/nodes/node_commands.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/http/client.h"
 #include "control/admin/nodes.h"
+#include "control/election/leadership.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
-#include "control/election/leadership.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/restart_messages.h"
 

@@ -14,12 +14,12 @@
 #include <sstream>
 
 #include "common/base/output.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
 #include "common/state/postgres_builds.h"
-#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {

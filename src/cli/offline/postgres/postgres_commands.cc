@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "cli/offline/commands/commands.h"
 #include "cli/offline/postgres/download.h"
 #include "common/base/output.h"
 #include "common/base/pg_version.h"
@@ -12,10 +13,8 @@
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/process/process.h"
-#include "control/admin/text.h"
 #include "common/state/postgres_builds.h"
 #include "common/state/table.h"
-#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {

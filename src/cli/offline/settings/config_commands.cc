@@ -3,6 +3,8 @@
 #include <set>
 #include <sstream>
 
+#include "cli/offline/commands/commands.h"
+#include "cli/offline/local_server.h"
 #include "cli/remote/api_command.h"
 #include "common/base/output.h"
 #include "common/http/tls.h"
@@ -10,21 +12,18 @@
 #include "common/io/pg_distribution.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/admin/find_setting.h"
-#include "control/admin/nodes.h"
-#include "control/core/endpoints/registration.h"
 #include "common/state/endpoint.h"
 #include "common/state/error_codes.h"
 #include "common/state/postgres_builds.h"
 #include "common/state/work_lock.h"
+#include "control/admin/find_setting.h"
+#include "control/admin/nodes.h"
+#include "control/core/endpoints/registration.h"
+#include "control/store/etcd/replica.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
-#include "control/store/etcd/replica.h"
-#include "cli/offline/local_server.h"
-#include "cli/offline/nodes/node_commands.h"
-#include "cli/offline/commands/commands.h"
 
 namespace helium::cli {
 namespace {

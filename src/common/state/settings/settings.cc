@@ -12,9 +12,7 @@
 #include "common/base/quantity.h"
 #include "common/wire/route.h"
 #include <array>
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
-#include "common/state/config.h"
 #include "common/state/unknown_fields.h"
 
 namespace helium::state {

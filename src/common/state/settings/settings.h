@@ -9,9 +9,7 @@
 
 #include "common/state/config.h"
 #include <cstdint>
-#include "common/base/ids.h"
 #include "common/base/result.h"
-#include "common/base/text/fields.h"
 
 namespace helium::state {
 

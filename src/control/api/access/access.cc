@@ -2,11 +2,11 @@
 
 #include <strings.h>
 
+#include "common/state/error_codes.h"
 #include "control/api/access/authorize.h"
 #include "control/features/people/records.h"
 #include "control/features/people/sessions.h"
 #include "control/features/people/sso.h"
-#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {

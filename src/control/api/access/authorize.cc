@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
+#include "common/state/endpoint.h"
 #include "common/wire/route.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::api {

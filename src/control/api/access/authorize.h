@@ -1,8 +1,8 @@
 // The one permission check of the API. It collects the facts about a request, and policy.h decides.
 #pragma once
 
-#include "control/api/call_context.h"
 #include "common/state/config.h"
+#include "control/api/call_context.h"
 
 namespace helium::api {
 

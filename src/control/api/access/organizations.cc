@@ -1,8 +1,7 @@
 // Handlers for organizations, their members and invitations, the list of all users, and the audit log.
-#include "control/api/access/access.h"
 #include "control/api/access/authorize.h"
-#include "control/api/views.h"
 #include "control/api/call.h"
+#include "control/api/views.h"
 #include "control/features/people/audit_log.h"
 #include "control/features/people/invitations.h"
 #include "control/features/people/sessions.h"

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
 #include "control/api/access/authorize.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
-#include "common/state/endpoint.h"
-#include "common/state/error_codes.h"
 
 namespace helium::api {
 namespace {

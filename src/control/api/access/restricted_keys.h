@@ -3,9 +3,9 @@
 // that. For all other callers, these functions allow everything.
 #pragma once
 
+#include "common/state/config.h"
 #include "control/api/call.h"
 #include "control/core/operations/operation.h"
-#include "common/state/config.h"
 
 namespace helium::api {
 

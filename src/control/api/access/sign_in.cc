@@ -1,8 +1,9 @@
 // Handlers for signing in to the console, for the account of the signed-in user, and for setting up single sign-on.
+#include "common/state/names.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
-#include "control/api/views.h"
 #include "control/api/call.h"
+#include "control/api/views.h"
 #include "control/features/people/attempt_limiter.h"
 #include "control/features/people/invitations.h"
 #include "control/features/people/passwords.h"
@@ -10,7 +11,6 @@
 #include "control/features/people/session_records.h"
 #include "control/features/people/sessions.h"
 #include "control/features/people/sso.h"
-#include "common/state/names.h"
 
 namespace helium::api {
 namespace {

@@ -6,6 +6,7 @@
 #include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
+#include "common/state/endpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
 #include "control/api/console/background.h"
@@ -14,7 +15,6 @@
 #include "control/clients/storage_api.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
-#include "common/state/endpoint.h"
 
 namespace helium::api {
 

@@ -4,10 +4,9 @@
 #include <cstdlib>
 
 #include "common/io/durable_file.h"
+#include "control/api/admission.h"
 #include "control/api/api.h"
 #include "control/api/mcp_backend.h"
-#include "control/store/documents.h"
-#include "control/api/admission.h"
 
 namespace helium::api {
 namespace {

@@ -2,6 +2,7 @@
 #include "control/api/console/sql_access.h"
 
 #include "common/auth/base64.h"
+#include "common/state/endpoint.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/authorize.h"
@@ -10,10 +11,7 @@
 #include "control/clients/branch_point.h"
 #include "control/clients/storage_api.h"
 #include "control/core/catalog/password_encryption.h"
-#include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
-#include "control/features/people/sql_tickets.h"
-#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {

@@ -1,5 +1,6 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
+#include "common/state/endpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/call.h"
@@ -11,7 +12,6 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
-#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {

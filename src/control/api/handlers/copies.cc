@@ -6,10 +6,10 @@
 #include "control/api/access/authorize.h"
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
+#include "control/core/endpoints/wake.h"
 #include "control/features/copies/copy.h"
 #include "control/features/copies/copy_records.h"
 #include "control/features/copies/copy_rules.h"
-#include "control/core/endpoints/wake.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::api {

@@ -1,5 +1,8 @@
 // Handlers for endpoints. A read_only endpoint is a hot standby.
 #include "common/http/client.h"
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
+#include "common/state/work_lock.h"
 #include "control/api/access/authorize.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/call.h"
@@ -12,10 +15,7 @@
 #include "control/core/endpoints/shared_memory_estimate.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/names.h"
-#include "common/state/work_lock.h"
 
 namespace helium::api {
 namespace {

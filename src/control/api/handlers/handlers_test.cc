@@ -2,10 +2,10 @@
 
 #include <gmock/gmock.h>
 
+#include "common/state/endpoint.h"
 #include "control/api/call.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/testing/rejection.h"
-#include "common/state/endpoint.h"
 
 namespace helium::api {
 namespace {

@@ -4,12 +4,12 @@
 
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
+#include "common/state/endpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/postgres_log.h"
 #include "control/core/operations/named_lock.h"
-#include "common/state/endpoint.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::api {

@@ -2,6 +2,10 @@
 #include "control/api/call.h"
 
 #include "common/sandbox/egress.h"
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
+#include "common/state/names.h"
+#include "common/wire/route.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call_context.h"
 #include "control/core/branch_rules.h"
@@ -9,11 +13,7 @@
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/units/size_rules.h"
 #include "control/store/documents.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/names.h"
-#include "common/wire/route.h"
 
 namespace helium::api {
 namespace {

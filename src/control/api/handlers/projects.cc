@@ -1,6 +1,7 @@
 // Handlers for projects and their operations.
 #include "common/io/pg_distribution.h"
-#include "common/wire/route.h"
+#include "common/state/endpoint.h"
+#include "common/state/postgres_builds.h"
 #include "control/api/access/access.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
@@ -11,10 +12,6 @@
 #include "control/core/branch_rules.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
-#include "control/core/units/size_rules.h"
-#include "common/state/endpoint.h"
-#include "common/state/names.h"
-#include "common/state/postgres_builds.h"
 
 namespace helium::api {
 namespace {

@@ -1,5 +1,7 @@
 // Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
 // but changing them does.
+#include "common/state/endpoint.h"
+#include "common/state/names.h"
 #include "common/wire/proxy_link.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
@@ -11,9 +13,7 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/token_records.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/names.h"
 
 namespace helium::api {
 namespace {

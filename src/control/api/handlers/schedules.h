@@ -6,8 +6,8 @@
 #include <set>
 
 #include "common/base/threads/slow_scan.h"
-#include "control/core/schedule.h"
 #include "control/core/operations/engine.h"
+#include "control/core/schedule.h"
 
 namespace helium::api {
 

@@ -1,11 +1,11 @@
 // Handlers for snapshots, which are unlisted branches without endpoints. Restoring a snapshot creates a branch from it.
 // Finalizing the restore swaps that branch with the one that it is meant to replace.
+#include "common/state/names.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
 #include "control/core/hidden_snapshots.h"
-#include "common/state/names.h"
 
 namespace helium::api {
 namespace {

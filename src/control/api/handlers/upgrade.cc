@@ -1,4 +1,5 @@
 // Handler for major version upgrades. control/features/upgrade has the rules and the steps.
+#include "common/state/endpoint.h"
 #include "control/api/call.h"
 #include "control/api/views.h"
 #include "control/core/branch_rules.h"
@@ -6,7 +7,6 @@
 #include "control/core/operations/effects.h"
 #include "control/features/upgrade/upgrade.h"
 #include "control/features/upgrade/upgrade_rules.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::api {

@@ -2,13 +2,13 @@
 #include <algorithm>
 #include <regex>
 
+#include "common/base/text/json.h"
 #include "control/api/access/derived_access.h"
 #include "control/api/call.h"
+#include "control/api/views.h"
 #include "control/core/webhooks/delivery_rules.h"
 #include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
-#include "common/base/text/json.h"
-#include "control/api/views.h"
 #include <ranges>
 
 namespace helium::api {

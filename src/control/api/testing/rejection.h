@@ -3,8 +3,8 @@
 
 #include <functional>
 
-#include "control/api/input.h"
 #include "common/base/text/json.h"
+#include "control/api/input.h"
 
 namespace helium::api {
 

@@ -5,10 +5,10 @@
 #include <tuple>
 
 #include "common/base/text/fields.h"
-#include "control/store/documents.h"
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
 #include "control/election/stopping_nodes.h"
+#include "control/store/documents.h"
 
 namespace helium::clients {
 

@@ -1,6 +1,5 @@
 #include "control/clients/placement/missed_deletions.h"
 
-#include <algorithm>
 #include <cstdlib>
 #include <set>
 #include <sstream>

@@ -6,13 +6,13 @@
 #include "common/base/text/json.h"
 #include "common/base/text/json_depth.h"
 #include "common/http/client.h"
+#include "common/state/work_lock.h"
 #include "common/wire/proxy_link.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/computes/node_calls.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
-#include "common/state/work_lock.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::control {

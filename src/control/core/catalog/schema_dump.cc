@@ -1,6 +1,5 @@
 #include "control/core/catalog/schema_dump.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -10,10 +9,10 @@
 #include "common/io/privileges.h"
 #include "common/pg/admin_session.h"
 #include "common/sandbox/bubblewrap.h"
-#include "control/core/computes/endpoint_sockets.h"
-#include "control/core/operations/named_lock.h"
 #include "common/state/error_codes.h"
 #include "common/state/postgres_builds.h"
+#include "control/core/computes/endpoint_sockets.h"
+#include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {

@@ -5,10 +5,10 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/text/fields.h"
+#include "common/state/config.h"
 #include "control/clients/placement/choice.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/config.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/saved_assignments.h"
 

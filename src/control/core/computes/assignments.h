@@ -9,10 +9,10 @@
 #include <string>
 #include <vector>
 
-#include "control/placement/plan_computes.h"
 #include "common/state/endpoint.h"
-#include "control/store/cluster.h"
 #include "common/state/work_lock.h"
+#include "control/placement/plan_computes.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

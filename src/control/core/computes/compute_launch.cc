@@ -2,11 +2,6 @@
 
 #include <signal.h>
 
-#include <memory>
-#include <string>
-
-#include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/frozen_endpoints.h"

@@ -6,7 +6,6 @@
 #include <string>
 #include <vector>
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/state/endpoint.h"
+#include "common/state/error_codes.h"
 #include "control/clients/placement/choice.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/compute_stop.h"
@@ -15,9 +17,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/core/endpoints/wake.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
 #include "node/endpoints/compute_messages.h"
 
 namespace helium::control {

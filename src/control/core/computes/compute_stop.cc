@@ -5,12 +5,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <string>
 
 #include "common/base/output.h"
-#include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
+#include "common/state/error_codes.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/unclean_stop.h"
 #include "control/core/computes/assignments.h"
@@ -20,7 +18,6 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/system_settings.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/frozen_records.h"
 #include "node/endpoints/hung_agents.h"

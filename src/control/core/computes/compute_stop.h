@@ -6,12 +6,11 @@
 #include <string>
 #include <vector>
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/state/endpoint.h"
+#include "control/core/computes/assignment_protocol.h"
 #include "control/store/cluster.h"
 #include "node/daemons/daemons.h"
-#include "control/core/computes/assignment_protocol.h"
 
 namespace helium::control {
 

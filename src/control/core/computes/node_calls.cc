@@ -8,7 +8,6 @@
 #include <thread>
 #include <tuple>
 
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/base/threads/blocking_check.h"
 #include "common/base/threads/mutex.h"
@@ -16,11 +15,11 @@
 #include "common/http/client.h"
 #include "control/core/computes/assignments.h"
 #include "control/store/endpoint_records.h"
+#include "control/store/etcd/replica.h"
 #include "node/daemons/front.h"
 #include "node/daemons/node_messages.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/frozen_records.h"
-#include "control/store/etcd/replica.h"
 
 namespace helium::control {
 namespace {

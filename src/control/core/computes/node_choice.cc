@@ -5,14 +5,13 @@
 #include <algorithm>
 #include <string>
 
+#include "common/state/config.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/units/unit_meter.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/config.h"
-#include "node/endpoints/compute_messages.h"
 #include "node/endpoints/local_limits.h"
 
 namespace helium::control {

@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "control/placement/plan_computes.h"
 #include "common/state/endpoint.h"
+#include "control/placement/plan_computes.h"
 #include "control/store/cluster.h"
 
 namespace helium::control {

@@ -5,11 +5,10 @@
 #include <algorithm>
 
 #include "common/base/output.h"
+#include "common/state/config.h"
 #include "common/wire/term_range.h"
-#include "control/clients/history_check.h"
 #include "control/clients/storage_api.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/config.h"
 #include "control/store/pgpass.h"
 #include "control/store/state_files.h"
 #include "node/endpoints/agents.h"

@@ -20,17 +20,17 @@
 #include "control/core/endpoints/ports.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/operations/operation.h"
 #include "control/core/units/size_rules.h"
 #include "control/core/usage.h"
-#include "control/store/endpoint_records.h"
 #include "control/store/branch_records.h"
+#include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/launcher.h"
 #include "node/endpoints/old_primaries.h"
 #include "node/endpoints/saved_assignments.h"
-#include "control/core/operations/operation.h"
 
 namespace helium::control {
 namespace {

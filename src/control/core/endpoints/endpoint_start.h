@@ -4,8 +4,8 @@
 
 #include "common/state/endpoint.h"
 #include "common/state/work_lock.h"
-#include "node/daemons/daemons.h"
 #include "control/store/cluster.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::control {
 

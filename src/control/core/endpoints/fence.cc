@@ -1,12 +1,12 @@
 #include "control/core/endpoints/fence.h"
 
 #include "common/base/output.h"
+#include "common/state/endpoint.h"
+#include "common/state/work_lock.h"
 #include "common/walclient/wal_proposer.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/work_lock.h"
 #include "node/endpoints/old_primaries.h"
 
 namespace helium::control {

@@ -3,7 +3,9 @@
 #include <csignal>
 #include <set>
 
-#include "common/base/text/json.h"
+#include "common/base/threads/mutex.h"
+#include "common/state/config.h"
+#include "common/state/work_lock.h"
 #include "control/clients/placement/choice.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/assignments.h"
@@ -11,11 +13,8 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/config.h"
-#include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/endpoints/old_primaries.h"
-#include "common/base/threads/mutex.h"
 
 namespace helium::control {
 namespace {

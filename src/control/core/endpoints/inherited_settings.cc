@@ -1,7 +1,6 @@
 #include "control/core/endpoints/inherited_settings.h"
 
 #include <cctype>
-#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {

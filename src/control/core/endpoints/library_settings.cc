@@ -5,9 +5,9 @@
 #include <sstream>
 
 #include "common/pg/files/system_settings.h"
+#include "common/state/endpoint.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/system_settings.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::control {

@@ -1,5 +1,7 @@
 #include "control/core/endpoints/points_in_time.h"
 
+#include "common/state/config.h"
+#include "common/state/error_codes.h"
 #include "control/clients/storage_api.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
@@ -11,8 +13,6 @@
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/config.h"
 
 namespace helium::control {
 namespace {

@@ -3,8 +3,8 @@
 // functions block, and any thread may call them.
 #pragma once
 
-#include "control/clients/branch_point.h"
 #include "common/state/endpoint.h"
+#include "control/clients/branch_point.h"
 #include "control/store/cluster.h"
 
 namespace helium::control {

@@ -7,11 +7,9 @@
 #include <tuple>
 
 #include "common/base/output.h"
-#include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "common/process/ports.h"
-#include "control/store/endpoint_records.h"
 #include "common/state/config.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 

@@ -2,7 +2,6 @@
 
 #pragma once
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"

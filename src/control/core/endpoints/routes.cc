@@ -8,6 +8,9 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "common/state/config.h"
+#include "common/state/error_codes.h"
+#include "common/state/release.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
 #include "control/core/computes/assignments.h"
@@ -15,10 +18,7 @@
 #include "control/core/operations/pending_work.h"
 #include "control/core/tokens/token_records.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/config.h"
 #include "control/store/history_timelines.h"
-#include "common/state/release.h"
 
 namespace helium::control {
 namespace {

@@ -5,9 +5,8 @@
 // The caller must hold the cluster lock.
 #pragma once
 
-#include "common/base/text/fields.h"
-#include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/operation.h"
 #include "control/store/cluster.h"
 #include "control/store/state_store.h"
 

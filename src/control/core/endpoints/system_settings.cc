@@ -2,10 +2,6 @@
 
 #include <unistd.h>
 
-#include <cerrno>
-#include <string>
-
-#include "common/base/text/json.h"
 #include "control/core/computes/node_calls.h"
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_messages.h"

@@ -5,7 +5,6 @@
 
 #include <string>
 
-#include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"

@@ -5,15 +5,13 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/state/endpoint.h"
 #include "control/core/branch_rules.h"
-#include "control/core/catalog/catalog.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
-#include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/storage_errors.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
 
 namespace helium::control {

@@ -3,13 +3,13 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/base/failpoint.h"
 #include "common/base/output.h"
+#include "common/state/notice.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/node_calls.h"
-#include "common/state/notice.h"
-#include "common/base/failpoint.h"
 #include "control/core/operations/named_lock.h"
 
 namespace helium::control {

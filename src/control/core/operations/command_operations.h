@@ -5,8 +5,8 @@
 // hold the cluster lock.
 #pragma once
 
-#include "control/core/operations/engine.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/engine.h"
 
 namespace helium::control {
 

@@ -6,7 +6,9 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/text/json.h"
-#include "control/features/backup/state_upload.h"
+#include "common/state/config.h"
+#include "common/state/error_codes.h"
+#include "common/state/work_lock.h"
 #include "control/clients/assignment.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -23,13 +25,11 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
+#include "control/features/backup/state_upload.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/error_codes.h"
-#include "common/state/config.h"
 #include "control/store/history_timelines.h"
 #include "control/store/state_store.h"
-#include "common/state/work_lock.h"
 
 namespace helium::control {
 namespace {

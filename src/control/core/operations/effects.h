@@ -2,8 +2,8 @@
 // repeat. The functions block. Where necessary, they take the cluster lock and reload the cluster.
 #pragma once
 
-#include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/operation.h"
 #include "control/store/cluster.h"
 
 namespace helium::control {

@@ -4,14 +4,12 @@
 #include <thread>
 
 #include "common/base/log.h"
-#include "common/base/threads/mutex.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
-#include "control/core/operations/effects.h"
+#include "control/core/operations/named_lock.h"
 #include "control/core/operations/step_outcome.h"
 #include "control/core/quotas.h"
 #include "control/store/documents.h"
-#include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {

@@ -8,10 +8,10 @@
 #include <future>
 
 #include "common/base/threads/mutex.h"
-#include "control/core/operations/operation_store.h"
-#include "control/store/tenants/cluster_pool.h"
-#include "control/core/shares/work_queue.h"
 #include "control/core/operations/effects.h"
+#include "control/core/operations/operation_store.h"
+#include "control/core/shares/work_queue.h"
+#include "control/store/tenants/cluster_pool.h"
 
 namespace helium::control {
 

@@ -4,6 +4,9 @@
 #include <optional>
 
 #include "common/base/output.h"
+#include "common/state/endpoint.h"
+#include "common/state/notice.h"
+#include "common/state/work_lock.h"
 #include "control/clients/assignment.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/storage_api.h"
@@ -11,10 +14,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/operation_store.h"
-#include "common/state/endpoint.h"
 #include "control/store/endpoint_records.h"
-#include "common/state/notice.h"
-#include "common/state/work_lock.h"
 
 namespace helium::control {
 namespace {

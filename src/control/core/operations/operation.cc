@@ -2,11 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "common/base/threads/backoff.h"
-#include "control/core/public_error.h"
 #include "common/state/error_codes.h"
+#include "control/core/public_error.h"
 
 namespace helium::control {
 

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "common/base/text/fields.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

@@ -1,10 +1,8 @@
 #include "control/core/operations/operation_store.h"
 
 #include "common/base/sha256.h"
-#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "control/core/webhooks/events.h"
-#include "control/store/documents.h"
 
 namespace helium::control {
 

@@ -1,8 +1,8 @@
 // Stores and loads operations in control.db.
 #pragma once
 
-#include "control/store/cluster.h"
 #include "control/core/operations/operation.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

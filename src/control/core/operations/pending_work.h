@@ -7,8 +7,8 @@
 
 #include <set>
 
-#include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/operation.h"
 
 namespace helium::control {
 

@@ -1,8 +1,7 @@
 #include "control/core/operations/step_outcome.h"
 
-#include "control/core/branch_rules.h"
-#include "control/core/operations/operation.h"
 #include "common/state/error_codes.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::control {
 namespace {

@@ -2,9 +2,8 @@
 
 #pragma once
 
-#include "common/base/text/fields.h"
-#include "control/core/operations/operation.h"
 #include "common/state/config.h"
+#include "control/core/operations/operation.h"
 
 namespace helium::control {
 

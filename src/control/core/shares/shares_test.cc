@@ -5,10 +5,10 @@
 #include <future>
 #include <latch>
 
-#include "control/core/shares/request_shares.h"
-#include "common/state/error_codes.h"
-#include "control/core/shares/work_queue.h"
 #include "common/base/threads/thread_pool.h"
+#include "common/state/error_codes.h"
+#include "control/core/shares/request_shares.h"
+#include "control/core/shares/work_queue.h"
 
 namespace helium::control {
 namespace {

@@ -14,8 +14,8 @@
 #include <map>
 #include <string>
 #include "common/base/result.h"
-#include "common/base/threads/mutex.h"
 #include "common/base/text/fields.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::control {
 

@@ -2,7 +2,6 @@
 
 #pragma once
 
-#include <chrono>
 #include <map>
 
 #include "control/core/operations/engine.h"

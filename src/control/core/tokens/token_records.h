@@ -6,9 +6,9 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/text/fields.h"
+#include "common/state/config.h"
 #include "common/wire/token_access.h"
 #include "control/store/cluster.h"
-#include "common/state/config.h"
 
 namespace helium::control {
 

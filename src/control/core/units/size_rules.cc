@@ -5,9 +5,9 @@
 #include <algorithm>
 
 #include "common/base/quantity.h"
+#include "common/state/error_codes.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
-#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "common/state/endpoint.h"
 #include "common/state/config.h"
+#include "common/state/endpoint.h"
 
 namespace helium::control {
 

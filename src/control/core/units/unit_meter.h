@@ -9,8 +9,8 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/state/endpoint.h"
-#include "node/limits/endpoint_groups.h"
 #include "control/store/cluster.h"
+#include "node/limits/endpoint_groups.h"
 
 namespace helium::control {
 

@@ -4,10 +4,10 @@
 #include <thread>
 
 #include "common/base/log.h"
+#include "common/state/log_limiter.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/public_request.h"
 #include "control/core/webhooks/delivery_rules.h"
-#include "common/state/log_limiter.h"
 
 namespace helium::control {
 namespace {

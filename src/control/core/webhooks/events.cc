@@ -4,7 +4,6 @@
 #include <map>
 
 #include "common/base/log.h"
-#include "common/base/timestamp.h"
 #include "control/core/branch_parents.h"
 
 namespace helium::control {

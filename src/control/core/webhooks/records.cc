@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "common/base/text/fields.h"
-#include "control/store/documents.h"
 
 namespace helium::control {
 

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "control/store/cluster.h"
 #include "common/base/text/fields.h"
+#include "control/store/cluster.h"
 
 namespace helium::backup {
 

@@ -5,7 +5,6 @@
 #include <zstd.h>
 
 #include <charconv>
-#include <memory>
 #include <span>
 
 #include "common/auth/random.h"

@@ -22,8 +22,8 @@
 #include <string_view>
 
 #include "common/base/bytes.h"
-#include "control/features/backup/cluster_key.h"
 #include "common/state/project.h"
+#include "control/features/backup/cluster_key.h"
 
 struct ZSTD_CCtx_s;
 

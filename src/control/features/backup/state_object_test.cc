@@ -7,10 +7,10 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "common/auth/random.h"
 #include "common/base/crc32c.h"
 #include "common/base/testing/source_dir.h"
 #include "common/io/durable_file.h"
-#include "common/auth/random.h"
 
 namespace helium::backup {
 namespace {

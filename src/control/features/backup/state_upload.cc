@@ -1,7 +1,6 @@
 #include "control/features/backup/state_upload.h"
 
 #include <fcntl.h>
-#include <fmt/format.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -16,14 +15,13 @@
 #include "common/io/durable_file.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "common/state/error_codes.h"
 #include "common/state/json_documents.h"
+#include "common/state/work_lock.h"
 #include "control/features/backup/restore_record.h"
 #include "control/features/backup/state_archive.h"
-#include "control/store/etcd/replica.h"
 #include "control/store/etcd/marker_options.h"
-#include "common/base/text/json.h"
-#include "common/state/work_lock.h"
-#include "common/state/error_codes.h"
+#include "control/store/etcd/replica.h"
 
 namespace helium::backup {
 namespace {

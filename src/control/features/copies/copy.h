@@ -2,9 +2,9 @@
 // not hold the cluster lock.
 #pragma once
 
-#include "control/features/copies/masking_rules.h"
-#include "control/core/operations/operation.h"
 #include "common/state/endpoint.h"
+#include "control/core/operations/operation.h"
+#include "control/features/copies/masking_rules.h"
 
 namespace helium::control {
 

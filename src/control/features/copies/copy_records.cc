@@ -3,8 +3,8 @@
 #include <set>
 
 #include "common/base/text/fields.h"
-#include "control/store/documents.h"
 #include "common/state/error_codes.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 

@@ -1,9 +1,8 @@
 #include "control/features/copies/copy_rules.h"
 
-#include "common/base/text/fields.h"
+#include "common/state/error_codes.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
-#include "common/state/error_codes.h"
 
 namespace helium::control {
 

@@ -4,26 +4,24 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <set>
 #include <utility>
 
 #include "common/http/client.h"
-#include "common/io/durable_file.h"
 #include "common/sandbox/bubblewrap.h"
+#include "common/state/error_codes.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/computes/compute_stop.h"
 #include "control/core/computes/endpoint_sockets.h"
 #include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
+#include "control/core/endpoints/forced_stop.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/named_lock.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
-#include "control/core/endpoints/forced_stop.h"
-#include "common/state/error_codes.h"
 
 namespace helium::jobs {
 namespace {

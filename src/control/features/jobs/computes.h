@@ -4,13 +4,12 @@
 
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "common/io/fd.h"
+#include "common/state/endpoint.h"
 #include "control/core/catalog/catalog.h"
 #include "control/features/jobs/job.h"
 #include "control/features/jobs/states.h"
-#include "common/state/endpoint.h"
 
 namespace helium::jobs {
 

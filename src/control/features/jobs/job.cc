@@ -10,8 +10,6 @@
 #include <set>
 
 #include "common/base/log.h"
-#include "common/base/text/fields.h"
-#include "common/base/text/json.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
 #include "control/core/public_error.h"

@@ -7,8 +7,8 @@
 #include <fstream>
 #include <thread>
 
-#include "common/state/error_codes.h"
 #include "common/base/threads/thread_pool.h"
+#include "common/state/error_codes.h"
 
 namespace helium::jobs {
 namespace {

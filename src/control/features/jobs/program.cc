@@ -19,9 +19,9 @@
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
 #include "common/sandbox/bubblewrap.h"
+#include "common/state/error_codes.h"
 #include "control/features/jobs/program_output.h"
 #include "control/store/documents.h"
-#include "common/state/error_codes.h"
 #include "node/daemons/disk_reserve.h"
 
 namespace helium::jobs {

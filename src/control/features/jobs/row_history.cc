@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include "control/core/computes/node_calls.h"
-#include "control/features/jobs/states.h"
 #include "control/features/jobs/program.h"
 #include "control/features/jobs/row_versions.h"
+#include "control/features/jobs/states.h"
 #include "control/store/documents.h"
 
 namespace helium::jobs {

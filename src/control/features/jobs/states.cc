@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "common/base/threads/backoff.h"
+#include "common/base/timestamp.h"
 #include "control/clients/storage_api.h"
 #include "control/core/storage_errors.h"
-#include "common/base/timestamp.h"
 
 namespace helium::jobs {
 namespace {

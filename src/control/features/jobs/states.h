@@ -6,9 +6,9 @@
 #include <optional>
 #include <string>
 
+#include "common/base/text/fields.h"
 #include "control/clients/branch_point.h"
 #include "control/store/cluster.h"
-#include "common/base/text/fields.h"
 
 namespace helium::jobs {
 

@@ -1,9 +1,9 @@
 // The tools that run SQL. Each call has a session of its own.
 #include <fmt/format.h>
 
-#include "control/features/mcp/lookup.h"
-#include "common/base/text/json_depth.h"
 #include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
+#include "control/features/mcp/lookup.h"
 
 namespace helium::mcp {
 namespace {

@@ -6,9 +6,9 @@
 
 #include <functional>
 
+#include "common/state/endpoint.h"
 #include "control/features/jobs/computes.h"
 #include "control/features/merges/merge_request.h"
-#include "common/state/endpoint.h"
 
 namespace helium::merges {
 

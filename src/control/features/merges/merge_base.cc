@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <deque>
 #include <list>
-#include <map>
 #include <ranges>
 #include <tuple>
 

@@ -17,8 +17,8 @@
 #include <vector>
 #include <map>
 
-#include "control/features/jobs/states.h"
 #include "common/base/text/fields.h"
+#include "control/features/jobs/states.h"
 
 namespace helium::merges {
 

@@ -4,10 +4,9 @@
 
 #include <filesystem>
 
-#include "control/features/jobs/computes.h"
-#include "control/features/merges/merge_base.h"
-#include "control/features/merges/merge_request.h"
 #include "common/state/endpoint.h"
+#include "control/features/jobs/computes.h"
+#include "control/features/merges/merge_request.h"
 
 namespace helium::merges {
 

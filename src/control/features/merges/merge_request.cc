@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "common/base/sha256.h"
-#include "control/store/documents.h"
 #include "common/state/error_codes.h"
+#include "control/store/documents.h"
 
 namespace helium::merges {
 namespace {

@@ -5,8 +5,8 @@
 #include <functional>
 #include <random>
 
-#include "control/features/merges/merge_store.h"
 #include "common/state/error_codes.h"
+#include "control/features/merges/merge_store.h"
 
 namespace helium::merges {
 namespace {

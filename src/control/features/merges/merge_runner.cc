@@ -1,7 +1,6 @@
 #include "control/features/merges/merge_runner.h"
 
 #include <algorithm>
-#include <atomic>
 #include <map>
 
 #include "common/base/log.h"

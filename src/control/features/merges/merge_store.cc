@@ -1,6 +1,5 @@
 #include "control/features/merges/merge_store.h"
 
-#include "common/base/text/json.h"
 #include "control/core/branch_rules.h"
 #include "control/core/webhooks/events.h"
 #include "control/store/documents.h"

@@ -2,17 +2,15 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "common/base/failpoint.h"
+#include "common/state/endpoint.h"
 #include "control/core/branch_rules.h"
-#include "control/features/jobs/states.h"
 #include "control/features/jobs/diffs.h"
+#include "control/features/jobs/states.h"
 #include "control/features/merges/base_lookup.h"
 #include "control/features/merges/hidden_timelines.h"
 #include "control/features/merges/merge_program.h"
 #include "control/features/merges/merge_store.h"
-#include "common/state/endpoint.h"
 
 namespace helium::merges {
 namespace {

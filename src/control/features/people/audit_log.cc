@@ -6,8 +6,8 @@
 #include <limits>
 
 #include "common/base/log.h"
-#include "control/features/people/records.h"
 #include "common/base/text/fields.h"
+#include "control/features/people/records.h"
 
 namespace helium::people {
 

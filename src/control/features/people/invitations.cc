@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
 #include "control/core/operations/operation_store.h"
 #include "control/features/people/records.h"
-#include "common/base/text/fields.h"
 
 namespace helium::people {
 

@@ -5,9 +5,9 @@
 #include "common/base/text/json.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/object_store/s3/http_connection.h"
+#include "common/state/error_codes.h"
 #include "common/web_token/signature.h"
 #include "control/features/people/records.h"
-#include "common/state/error_codes.h"
 
 namespace helium::people {
 namespace {

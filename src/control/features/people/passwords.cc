@@ -5,7 +5,6 @@
 #include <openssl/evp.h>
 
 #include "common/auth/random.h"
-#include "common/base/threads/mutex.h"
 #include "common/state/error_codes.h"
 
 namespace helium::people {

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "common/base/testing/source_dir.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/object_store/memory_store.h"
 #include "control/features/people/attempt_limiter.h"
@@ -10,7 +11,6 @@
 #include "control/features/people/sessions.h"
 #include "control/features/people/sql_tickets.h"
 #include "control/features/people/sso.h"
-#include "common/base/text/json.h"
 
 namespace helium::people {
 namespace {

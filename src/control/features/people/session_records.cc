@@ -1,8 +1,5 @@
 #include "control/features/people/session_records.h"
 
-#include <string>
-
-#include "common/base/text/fields.h"
 #include "control/features/people/records.h"
 
 namespace helium::people {

@@ -1,9 +1,8 @@
 #include "control/features/people/sessions.h"
 
-#include "common/base/text/fields.h"
+#include "common/state/error_codes.h"
 #include "control/features/people/records.h"
 #include "control/store/documents.h"
-#include "common/state/error_codes.h"
 
 namespace helium::people {
 

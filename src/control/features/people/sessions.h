@@ -4,10 +4,10 @@
 // port of the host. The token is in the storage of the console's origin, which includes the port.
 #pragma once
 
+#include "common/state/config.h"
 #include "control/features/people/session_records.h"
 #include "control/features/people/users.h"
 #include "control/store/cluster.h"
-#include "common/state/config.h"
 
 namespace helium::people {
 

@@ -10,8 +10,8 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
-#include "control/features/people/records.h"
 #include "common/state/error_codes.h"
+#include "control/features/people/records.h"
 
 namespace helium::people {
 

@@ -2,12 +2,11 @@
 
 #include <algorithm>
 
-#include "common/base/text/fields.h"
+#include "common/state/error_codes.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/features/people/invitations.h"
 #include "control/features/people/records.h"
 #include "control/features/people/session_records.h"
-#include "common/state/error_codes.h"
 
 namespace helium::people {
 

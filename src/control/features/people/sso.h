@@ -1,10 +1,10 @@
 // Stores the settings of single sign-on, and turns the claims of a verified ID token into a user.
 #pragma once
 
+#include "common/base/text/fields.h"
 #include "control/features/people/oidc.h"
 #include "control/features/people/sessions.h"
 #include "control/features/people/users.h"
-#include "common/base/text/fields.h"
 
 namespace helium::people {
 

@@ -3,13 +3,12 @@
 #include <algorithm>
 
 #include "common/base/text/fields.h"
-#include "common/base/text/json.h"
+#include "common/state/names.h"
 #include "control/core/api_keys.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
 #include "control/features/people/records.h"
 #include "control/features/people/session_records.h"
-#include "common/state/names.h"
 
 namespace helium::people {
 

@@ -2,13 +2,10 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
-#include "common/base/text/fields.h"
-#include "control/core/branch_rules.h"
-#include "control/store/documents.h"
-#include "control/features/copies/copy_rules.h"
 #include "common/state/error_codes.h"
+#include "control/core/branch_rules.h"
+#include "control/features/copies/copy_rules.h"
+#include "control/store/documents.h"
 
 namespace helium::control {
 

@@ -14,7 +14,6 @@
 #include <cerrno>
 #include <map>
 #include <memory>
-#include <utility>
 
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"

@@ -9,7 +9,6 @@
 #include <string>
 
 #include "common/io/durable_file.h"
-#include "control/store/etcd/external.h"
 #include "control/store/etcd/state_log.h"
 
 namespace helium::state::etcd {

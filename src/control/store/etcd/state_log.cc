@@ -5,7 +5,6 @@
 
 #include <chrono>
 #include <sstream>
-#include <string>
 #include <utility>
 
 #include "common/base/ids.h"

@@ -5,15 +5,14 @@
 
 #pragma once
 
-#include <filesystem>
 #include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "common/state/nodes.h"
 #include "control/store/etcd/client.h"
 #include "control/store/etcd/external.h"
-#include "common/state/nodes.h"
 #include "control/store/records.h"
 
 namespace helium::state::etcd {
