@@ -97,7 +97,8 @@ std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
 const Route* find_route(const http::Request& request, Call& call) {
   static const auto routes = all_routes();
   const auto matches = [](const std::string& pattern_segment, const std::string& segment) {
-    return pattern_segment[0] == ':' || pattern_segment == segment;
+    // The checks of access would take an empty id to mean that the request concerns no such object.
+    return pattern_segment[0] == ':' ? !segment.empty() : pattern_segment == segment;
   };
   for (const auto& [segments, route] : routes) {
     if (route.method != request.method || !std::ranges::equal(segments, request.path, matches)) continue;

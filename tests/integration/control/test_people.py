@@ -153,6 +153,16 @@ def test_a_member_only_reads_a_protected_branch(api, team):
     member.expect_error(403, "POST", branch.path + "/sql_tickets", {"role_name": "neondb_owner", "database_name": "neondb"})
 
 
+def test_an_empty_id_in_the_path_skips_no_check(api, team):
+    key = team["admin"]("POST", ORG + "/api_keys", {"key_name": "of the organization"})["key"]
+    for method, path in [("GET", "api_keys"), ("DELETE", "api_keys/1"), ("POST", "api_keys"), ("PATCH", ""), ("GET", "audit_log")]:
+        connection = http.client.HTTPConnection("127.0.0.1", api.cluster.api_port, timeout=60)
+        connection.request(method, "/api/v2/organizations//" + path, json.dumps({"key_name": "x", "name": "x"}),
+                           {"Authorization": "Bearer " + key, "Content-Type": "application/json"})
+        assert connection.getresponse().status == 404, (method, path)
+        connection.close()
+
+
 def test_a_personal_key_follows_its_user(api, main, team):
     admin = team["admin"]
     user = admin.invite("keys@example.com", "member")
