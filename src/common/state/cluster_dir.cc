@@ -51,9 +51,10 @@ Result<ClusterDir> ClusterDir::open() {
 
 Status ClusterDir::refresh() {
   const Result<std::string> text = read_text_file(dir_ / kNodeConfigFile);
-  // The last configuration stays in effect, because the node must still restart the control plane that writes the file.
+  // If the file is lost or damaged, the last configuration stays in effect, because the node must still restart the
+  // control plane that writes the file.
   if (!text && node_config_text_.empty()) return fail(text.error().code, text.error().message, "Run 'helium start'.");
-  if (text && (*text != node_config_text_ || text->empty())) {
+  if (text && (node_config_text_.empty() || (*text != node_config_text_ && decode_config(*text)))) {
     node_config_text_.clear();
     HELIUM_ASSIGN(config, decode_config(*text));
     HELIUM_TRY(identify_own_node());

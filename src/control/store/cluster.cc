@@ -18,9 +18,17 @@
 #include "control/store/branch_records.h"
 #include "control/store/etcd/replica.h"
 #include "control/store/state_files.h"
+#include "common/base/text/fields.h"
+#include "common/state/json_documents.h"
 
 namespace helium::state {
 namespace {
+
+// The part of NodeOrders from which a lost kNodeConfigFile is written again.
+struct OrderedConfig {
+  std::string config;
+};
+HELIUM_FIELDS(OrderedConfig, config)
 
 namespace fs = std::filesystem;
 
@@ -145,8 +153,11 @@ Status Cluster::read_config_file(bool is_first_read) {
   // A node without the role control has no state. Its empty control.db lets the commands for this machine work.
   if (::access((dir_ / kOrdersFile).c_str(), F_OK) == 0) {
     HELIUM_TRY(open_state(true));
-    HELIUM_ASSIGN(const std::string ordered, read_text_file(dir_ / kNodeConfigFile));
-    return decode(ordered);
+    if (decode(read_text_file(dir_ / kNodeConfigFile).value_or(""))) return {};
+    HELIUM_ASSIGN(const std::string orders, read_text_file(dir_ / kOrdersFile));
+    HELIUM_ASSIGN(const OrderedConfig ordered, decode_document<OrderedConfig>(kOrdersFile, orders));
+    HELIUM_TRY(decode(ordered.config));
+    return write_durable(dir_ / kNodeConfigFile, as_bytes(ordered.config));
   }
   if (is_first_read && !(ignores_invalid_edits && ::access((dir_ / "control.db").c_str(), F_OK) == 0)) {
     // Decode the file before control.db is opened, so that a directory in another format is left untouched.

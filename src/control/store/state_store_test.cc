@@ -51,7 +51,7 @@ class StateTest : public testing::Test {
          1,
          1,
          {2, 3},
-         {"name", 1, 2, {3, 0}, true, "br-x", false, "{}"}}};
+         {"name", 1, 2, {3, 0}, true, "br-x", false, {.org_id = "org-x"}}}};
     cluster.config.default_tenant = cluster.config.tenants[0].id;
     cluster.config.deletions.assign(2, {random_id<TenantId>(), random_id<TimelineId>()});
     EXPECT_TRUE(cluster.store());

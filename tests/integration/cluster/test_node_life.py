@@ -240,6 +240,7 @@ def test_commands_work_on_both_kinds_of_node_or_say_where_to_run(cluster):
 @pytest.mark.sanitized_long
 def test_the_agent_restarts_a_killed_daemon_but_not_a_stopped_one(cluster):
     b = cluster.hosts["b"]
+    (b.disk / ".helium/node_config.json").unlink()  # The next command writes it again.
     cluster.helium("safekeeper", "stop", "4", on=b)
     killed = daemons_on(cluster, b)["pageserver 2"]["pid"]
     b.run("kill", "-KILL", killed)

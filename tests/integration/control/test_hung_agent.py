@@ -129,8 +129,11 @@ def test_crashed_daemons_come_back_without_a_service(cluster):
     cluster.helium("start")
     cluster.helium("safekeeper", "stop", "1")
     agent = endpoint.agent_pid
+    (cluster.repo / "node_config.json").write_text("damaged")
     for daemon in ("control", "proxy", "storage_broker", "pageserver", "sk2"):
         cluster.crash(daemon)
+    # A command would repair the file.
+    wait_until(lambda: (cluster.repo / "node_config.json").read_text() != "damaged", 60, "a new control plane")
 
     def not_running():
         return [each["name"] for each in json.loads(cluster.helium("status", "--json"))["daemons"] if each["status"] != "running"]
