@@ -13,6 +13,7 @@
 #include "control/core/operations/migration.h"
 #include "control/core/safekeeper_change.h"
 #include "control/store/endpoint_records.h"
+#include "control/controller/records.h"
 
 namespace helium::admin {
 namespace {
@@ -124,6 +125,13 @@ Status add_safekeeper(state::Cluster& cluster, std::optional<uint16_t> pg_port, 
 
 Status replace_safekeeper(state::Cluster& cluster, uint64_t old_id, uint64_t new_id, bool aborts) {
   HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
+  // The controller stops its attempt when the stored move is gone.
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(const controller::Records records, controller::load_records(cluster));
+    if (aborts && records.moves.contains({}) && records.moves.at({}).from == old_id)
+      controller::stage_end_of_move(cluster, {});
+    return {};
+  }));
   return control::replace_safekeeper(cluster, {old_id, new_id, aborts});
 }
 

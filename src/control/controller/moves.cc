@@ -22,6 +22,7 @@
 #include "control/store/etcd/replica.h"
 #include "control/store/keys.h"
 #include "node/endpoints/old_primaries.h"
+#include "control/controller/observation.h"
 
 namespace helium::controller {
 namespace {
@@ -91,11 +92,14 @@ Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move
 }
 
 // A replacement ends by retiring the old safekeeper, or the new one if the operator aborts it.
-Status continue_replacement(state::Cluster& cluster, const Move& move) {
+Status continue_replacement(state::Cluster& cluster, const Move& move, const std::stop_token& stop) {
+  const placement::Policy policy = policy_of(cluster.config, {});
+  if (!policy.is_manual) return {};  // The planner now repairs each timeline by itself.
+  if (!policy.replaces_safekeepers) return fail(ErrorCode::kUnavailable, "the setting replaces-safekeepers is off");
   const auto *old = cluster.config.find_safekeeper(move.from), *added = cluster.config.find_safekeeper(move.to);
   if (old == nullptr || old->role == state::SafekeeperRole::kRetired) return {};
   if (added != nullptr && added->role == state::SafekeeperRole::kRetired) return {};
-  return control::replace_safekeeper(cluster, {move.from, move.to});
+  return control::replace_safekeeper(cluster, {.old_id = move.from, .new_id = move.to, .stop = stop});
 }
 
 Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const TimelineSurvey& survey) {
@@ -128,7 +132,7 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
   Status done;
   switch (move.kind) {
     case MoveKind::kChangeMember: return change_member(cluster, move, stop);
-    case MoveKind::kReplaceSafekeeper: done = continue_replacement(cluster, move); break;
+    case MoveKind::kReplaceSafekeeper: done = continue_replacement(cluster, move, stop); break;
     case MoveKind::kFailOver: done = control::fail_over_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kMigrate: done = control::migrate_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, key_of(move), move.to); break;

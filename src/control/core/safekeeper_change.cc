@@ -89,7 +89,7 @@ Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptio
                            const std::string& name) {
   const auto print = [&](const std::string& line) { print_line("{}: {}", name, line); };
   HELIUM_ASSIGN(const wire::Membership membership,
-                change_member(cluster, {id, options.old_id, options.new_id}, options.abort, print));
+                change_member(cluster, {id, options.old_id, options.new_id}, options.abort, print, options.stop));
   // Computes find the members in the cluster's state.
   return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
     if (state::TimelineConfig* timeline = config.find_timeline(id)) record_membership(*timeline, membership);
@@ -106,6 +106,7 @@ Result<size_t> replace_on_all_timelines(state::Cluster& cluster, const Safekeepe
   for (const state::TenantConfig& tenant : tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (!contains_id(timeline.members, options.old_id) && !contains_id(timeline.members, options.new_id)) continue;
+      if (options.stop.stop_requested()) return fail(ErrorCode::kClosed, "the replacement was canceled");
       if (const Status wanted = state::check_not_interrupted(); !wanted)
         return fail(ErrorCode::kUnavailable, wanted.error().message);
       const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));

@@ -41,6 +41,7 @@ struct SafekeeperReplaceOptions {
   uint64_t old_id = 0;
   uint64_t new_id = 0;  // If no safekeeper has this id, it is added.
   bool abort = false;   // Undo an unfinished replacement.
+  std::stop_token stop{};
 };
 Status replace_safekeeper(state::Cluster& cluster, const SafekeeperReplaceOptions& options);
 

@@ -89,3 +89,24 @@ def test_a_safekeeper_with_an_empty_disk_is_replaced_while_commits_continue(clus
     assert main.value("SELECT count(*) FROM t") == len(commits)
     sleeping.start()
     assert sleeping.sql("UPDATE t SET n = 2 * n RETURNING n") == [(-2,)]
+
+
+@pytest.mark.long
+@pytest.mark.cold
+def test_the_operator_aborts_an_automatic_replacement_that_is_stuck(cluster):
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "a safekeeper has lost WAL and is being replaced")
+    main = cluster.endpoint()
+    main.sql("CREATE TABLE t (n int)")
+    cluster.helium("safekeeper", "add")
+    os.kill(cluster.pid("sk4"), signal.SIGSTOP)
+    try:
+        cluster.helium("safekeeper", "stop", "1", "-m", "immediate")
+        shutil.rmtree(cluster.repo / "safekeepers" / "sk1")
+        cluster.helium("safekeeper", "start", "1")
+        cluster.helium("control", "start")
+        wait_until(lambda: http("GET", cluster.api_port + 1, "/v1/placement")["moves"], 60, "the replacement")
+        assert "no unfinished replacement remains" in cluster.helium("safekeeper", "replace", "1", "4", "--abort")
+        wait_until(lambda: not http("GET", cluster.api_port + 1, "/v1/placement")["moves"], 60, "the end of the stored move")
+    finally:
+        cluster.crash("sk4")
+    main.sql("INSERT INTO t VALUES (1)")
