@@ -183,6 +183,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
                 "Omit --pg-version.");
   }
   state::Endpoint endpoint{.name = options.name, .tenant = tenant_id};
+  endpoint.has_fixed_ports = false;
   endpoint.set_branch(*timeline);
   HELIUM_TRY(control::check_may_start(cluster, endpoint));
   HELIUM_TRY(choose_mode(cluster, options, *timeline, endpoint));
