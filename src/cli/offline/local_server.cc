@@ -48,7 +48,8 @@ Status ensure_control_responds(const state::Cluster& located) {
   const bool is_unedited = committed && read_text_file(located.dir() / "config.json") == *committed;
   auto begin = std::chrono::steady_clock::now();
   const state::WaitNotice notice("the control plane");
-  if (is_unedited && control_daemon_responds(located)) return {};
+  // In a stopped cluster, upload_state_without_daemon() needs the cluster to have been opened.
+  if (is_unedited && process::running_pid(located.dir() / "node.pid") && control_daemon_responds(located)) return {};
   // Opening the cluster also reports an invalid edit of config.json, which the daemon ignores.
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const node::Daemon control = node::front_daemons(cluster).front();

@@ -107,7 +107,8 @@ Status upload_state_without_daemon() {
   if (!own_cluster().is_known()) return {};
   Result<state::Cluster> cluster = state::Cluster::open();
   if (!cluster || !cluster->config.runs_role(state::NodeRole::kControl)) return {};
-  if (node::find_daemon(node::front_daemons(*cluster).front())) return {};
+  // The machine of a stopped cluster may be turned off at any moment, so a command does not leave this to the daemon.
+  if (node::find_daemon(node::front_daemons(*cluster).front()) && node::is_node_started(*cluster)) return {};
   const bool is_failing = backup::upload_status(*cluster).is_late();
   return backup::upload_state_if_changed(std::move(*cluster), is_failing ? kFailingStoreTimeout : kStateUploadTimeout);
 }
