@@ -13,7 +13,7 @@
 #include "common/state/suggest.h"
 #include "control/admin/dispatch.h"
 #include "control/core/endpoints/registration.h"
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 
 namespace helium::cli {
 namespace {

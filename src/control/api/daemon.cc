@@ -31,7 +31,7 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/operations/command_operations.h"
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 #include "control/election/election.h"
 #include "control/election/forwarding.h"
 #include "control/election/leadership.h"

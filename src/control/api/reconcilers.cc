@@ -8,7 +8,7 @@
 #include "control/api/meters.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/unit_meter.h"
-#include "control/core/webhooks/dispatcher.h"
+#include "control/features/webhooks/dispatcher.h"
 #include "control/features/backup/state_upload.h"
 #include "control/features/jobs/computes.h"
 #include "control/features/merges/merge_runner.h"

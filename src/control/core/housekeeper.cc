@@ -20,7 +20,7 @@
 #include "control/core/operations/stale_deletion.h"
 #include "control/core/quotas.h"
 #include "control/core/units/unit_meter.h"
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 #include "control/features/backup/restore_record.h"
 #include "control/store/branch_records.h"
 #include "control/store/endpoint_records.h"

@@ -6,7 +6,7 @@
 #include "common/base/log.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
-#include "control/core/webhooks/records.h"
+#include "control/core/events/records.h"
 #include "control/features/people/audit_log.h"
 
 namespace helium::api {

@@ -6,9 +6,9 @@
 #include "control/api/access/derived_access.h"
 #include "control/api/call.h"
 #include "control/api/views.h"
-#include "control/core/webhooks/delivery_rules.h"
-#include "control/core/webhooks/dispatcher.h"
-#include "control/core/webhooks/events.h"
+#include "control/features/webhooks/delivery_rules.h"
+#include "control/features/webhooks/dispatcher.h"
+#include "control/core/events/events.h"
 #include <ranges>
 
 namespace helium::api {

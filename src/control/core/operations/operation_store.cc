@@ -2,7 +2,7 @@
 
 #include "common/base/sha256.h"
 #include "common/base/text/json.h"
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 
 namespace helium::control {
 

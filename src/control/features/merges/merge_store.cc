@@ -1,7 +1,7 @@
 #include "control/features/merges/merge_store.h"
 
 #include "control/core/branch_rules.h"
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 #include "control/store/documents.h"
 
 namespace helium::merges {

@@ -5,7 +5,7 @@
 // names, statuses and counts: no rows, no SQL, and no message of PostgreSQL, which may quote a row.
 #pragma once
 
-#include "control/core/webhooks/records.h"
+#include "control/core/events/records.h"
 
 namespace helium::control {
 

@@ -1,4 +1,4 @@
-#include "control/core/webhooks/events.h"
+#include "control/core/events/events.h"
 
 #include <algorithm>
 #include <map>

@@ -1,4 +1,4 @@
-#include "control/core/webhooks/records.h"
+#include "control/core/events/records.h"
 
 #include <algorithm>
 

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "control/core/operations/engine.h"
-#include "control/core/webhooks/records.h"
+#include "control/core/events/records.h"
 
 namespace helium::control {
 

@@ -2,7 +2,7 @@
 // Source: the Standard Webhooks specification 1.0.0.
 #pragma once
 
-#include "control/core/webhooks/records.h"
+#include "control/core/events/records.h"
 
 namespace helium::control {
 

@@ -1,4 +1,4 @@
-#include "control/core/webhooks/dispatcher.h"
+#include "control/features/webhooks/dispatcher.h"
 
 #include <set>
 #include <thread>
@@ -7,7 +7,7 @@
 #include "common/state/log_limiter.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/public_request.h"
-#include "control/core/webhooks/delivery_rules.h"
+#include "control/features/webhooks/delivery_rules.h"
 
 namespace helium::control {
 namespace {

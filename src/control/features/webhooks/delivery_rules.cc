@@ -1,4 +1,4 @@
-#include "control/core/webhooks/delivery_rules.h"
+#include "control/features/webhooks/delivery_rules.h"
 
 #include <algorithm>
 

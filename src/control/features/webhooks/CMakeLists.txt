@@ -1,0 +1,1 @@
+add_component(webhooks UNOPTIMIZED PRECOMPILED control DEPS core)
