@@ -78,29 +78,6 @@ Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint) {
   return update_assignment(cluster, *assignment, [](Assignment& each) { each.is_running = false; });
 }
 
-Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
-                            Timeout timeout) {
-  std::vector<Result<pid_t>> agents;
-  for (const Endpoint& endpoint : endpoints) agents.push_back(signal_remote_compute(cluster, endpoint, mode));
-  const auto deadline = std::chrono::steady_clock::now() + timeout;
-  Status first_error;
-  for (size_t i = 0; i < endpoints.size(); ++i) {
-    if (agents[i] == 0) {
-      (void)record_stop(cluster, endpoints[i]);  // The controller repeats it, here and below.
-      continue;
-    }
-    const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
-    Status stopped = agents[i] ? wait_for_remote_exit(cluster, endpoints[i], *agents[i],
-                                                      std::max(remaining, timeout / 4), mode == node::StopMode::kFast)
-                               : fail(agents[i].error());
-    if (stopped) (void)record_stop(cluster, endpoints[i]);
-    if (!stopped && stopped.error().code == ErrorCode::kUnavailable) stopped = end_assignment(cluster, endpoints[i]);
-    if (stopped) print_line("endpoint {} stopped", endpoints[i].name);
-    keep_first_error(first_error, stopped);
-  }
-  return first_error;
-}
-
 AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& endpoint) {
   AssignmentHost host{endpoint.name, node_of(cluster.config, endpoint)};
   host.load = [&] { return load_assignment(cluster, endpoint.name); };
@@ -152,34 +129,36 @@ Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<En
 
 Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
                      Timeout timeout) {
-  std::vector<const Endpoint*> stopping;
-  std::vector<Endpoint> remote;
-  for (const Endpoint& endpoint : endpoints) {
-    if (!is_local(cluster.config, endpoint)) {
-      remote.push_back(endpoint);
-      continue;
-    }
-    find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
-    const bool signalled = node::signal_agent(cluster, endpoint.name, mode == node::StopMode::kFast ? SIGTERM : SIGINT);
-    if (signalled) stopping.push_back(&endpoint);
-  }
+  std::vector<Result<pid_t>> agents;
+  for (const Endpoint& endpoint : endpoints) agents.push_back(signal_compute(cluster, endpoint, mode));
   const auto deadline = std::chrono::steady_clock::now() + timeout;
-  Status status = stop_remote_computes(cluster, remote, mode, timeout);
-  for (const Endpoint* endpoint : stopping) {
+  const auto wait_for_exit = [&](const Endpoint& endpoint, const Result<pid_t>& agent) -> Status {
+    HELIUM_TRY(agent);
     const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
-    if (node::wait_for_agent_exit(cluster, *endpoint, remaining,
-                                  mode == node::StopMode::kFast ? timeout : Timeout(0))) {
-      (void)import_system_settings(cluster, *endpoint);  // The next start repeats this.
-      print_line("endpoint {} stopped", endpoint->name);
-    } else if (status) {
-      status = fail(ErrorCode::kTimeout,
-                    fmt::format("endpoint {} did not stop within {} s", endpoint->name, timeout.count() / 1000),
-                    "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
-                    "acknowledged commit.");
-    }
+    HELIUM_ASSIGN(const bool has_exited, wait_for_signaled_exit(cluster, endpoint, *agent, remaining,
+                                                                mode == node::StopMode::kFast ? timeout : Timeout(0)));
+    if (has_exited) return {};
+    return fail(ErrorCode::kTimeout,
+                fmt::format("endpoint {} did not stop within {} s", endpoint.name, timeout.count() / 1000),
+                "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
+                "acknowledged commit.");
+  };
+  Status first_error;
+  bool has_stopped_any = false;
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    const Endpoint& endpoint = endpoints[i];
+    Status stopped = agents[i] == 0 ? Status() : wait_for_exit(endpoint, agents[i]);
+    // For another node, compute_state() relies on this record. The controller repeats it.
+    if (stopped && !is_local(cluster.config, endpoint)) (void)record_stop(cluster, endpoint);
+    if (agents[i] == 0) continue;
+    if (stopped) (void)import_system_settings(cluster, endpoint);  // The next start repeats this.
+    if (!stopped && stopped.error().code == ErrorCode::kUnavailable) stopped = end_assignment(cluster, endpoint);
+    if (stopped) print_line("endpoint {} stopped", endpoint.name);
+    has_stopped_any |= stopped.has_value();
+    keep_first_error(first_error, stopped);
   }
-  if (!stopping.empty()) node::update_limits(cluster, {});
-  return status;
+  if (has_stopped_any) node::update_limits(cluster, {});
+  return first_error;
 }
 
 }  // namespace helium::control

@@ -28,9 +28,6 @@ Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::
 // Asks the endpoint's node under the lock of launches. If no agent runs, it imports the settings of ALTER SYSTEM, and
 // records in the assignment that the endpoint needs no failover. Returns kTimeout at once if that lock is in use.
 Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint);
-// Implements stop_computes() for endpoints on other nodes. If a node does not respond, it ends the assignment instead.
-Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
-                            Timeout timeout);
 
 // Returns the host that uses the cluster's state, nodes and safekeepers. Both arguments must outlive it.
 AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& endpoint);
@@ -38,7 +35,8 @@ AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& en
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
 void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
 // Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
-// quorum. For a fast stop, the timeout counts from the last progress that the agent reports.
+// quorum. For a fast stop, the timeout counts from the last progress that the agent reports. If a node does not
+// respond, the assignment ends instead.
 Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
                      Timeout timeout);
 

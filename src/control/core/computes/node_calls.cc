@@ -20,6 +20,9 @@
 #include "node/daemons/node_messages.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/frozen_records.h"
+#include <csignal>
+#include "node/endpoints/hung_agents.h"
+#include "node/endpoints/freezer.h"
 
 namespace helium::control {
 namespace {
@@ -168,7 +171,11 @@ Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint&
   return http::Response{reply.status, std::move(reply.data)};
 }
 
-Result<pid_t> signal_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint, node::StopMode mode) {
+Result<pid_t> signal_compute(const state::Cluster& cluster, const Endpoint& endpoint, node::StopMode mode) {
+  if (is_local(cluster.config, endpoint)) {
+    const pid_t pid = node::find_local_agent(cluster, endpoint).value_or(-1);  // Recreates a lost pid file.
+    return node::signal_agent(cluster, endpoint.name, mode == node::StopMode::kFast ? SIGTERM : SIGINT) ? pid : 0;
+  }
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment) return 0;
   const node::ComputeOrder order{.action = node::ComputeAction::kStop,
@@ -183,21 +190,21 @@ Result<pid_t> signal_remote_compute(const state::Cluster& cluster, const Endpoin
   }
 }
 
-Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpoint, pid_t pid, Timeout timeout,
-                            bool is_extended) {
-  auto deadline = std::chrono::steady_clock::now() + timeout;
+Result<bool> wait_for_signaled_exit(const state::Cluster& cluster, const Endpoint& endpoint, pid_t pid, Timeout timeout,
+                                    Timeout stall_timeout) {
+  if (is_local(cluster.config, endpoint)) return node::wait_for_agent_exit(cluster, endpoint, timeout, stall_timeout);
+  auto deadline = std::chrono::steady_clock::now() + std::max(timeout, kComputeQueryTimeout);
   for (;; std::this_thread::sleep_for(kRemoteExitPoll)) {
     // A failed request is repeated, because helium_node may be restarting.
     const Result<pid_t> current = query_remote_pid(cluster, endpoint.name);
-    if (current && *current != pid) return {};
+    if (current && *current != pid) return true;
     if (!current && (is_on_down_node(cluster, endpoint) || std::chrono::steady_clock::now() >= deadline))
       return fail(current.error());
     if (std::chrono::steady_clock::now() < deadline) continue;
     nlohmann::json status = try_parse_json(fetch_agent_status(cluster, endpoint).value_or(""));
-    if (!is_extended || !status.is_object() || !status["stop_stalled_seconds"].is_number() ||
-        std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= timeout)
-      return fail(ErrorCode::kTimeout,
-                  fmt::format("endpoint {} did not stop within {} s", endpoint.name, timeout.count() / 1000));
+    if (stall_timeout == Timeout(0) || !status.is_object() || !status["stop_stalled_seconds"].is_number() ||
+        std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= stall_timeout)
+      return false;
     deadline = std::chrono::steady_clock::now() + kComputeQueryTimeout;
   }
 }
@@ -206,7 +213,7 @@ bool wait_for_compute_exit(const state::Cluster& cluster, const Endpoint& endpoi
   if (is_local(cluster.config, endpoint))
     return process::wait_until_stopped(cluster.endpoint_files(endpoint.name).pid_file, timeout);
   const Result<pid_t> pid = query_remote_pid(cluster, endpoint.name);
-  return pid && (*pid == 0 || wait_for_remote_exit(cluster, endpoint, *pid, timeout, /*is_extended=*/false));
+  return pid && (*pid == 0 || wait_for_signaled_exit(cluster, endpoint, *pid, timeout, Timeout(0)).value_or(false));
 }
 
 bool is_on_down_node(const state::Cluster& cluster, const Endpoint& endpoint) {

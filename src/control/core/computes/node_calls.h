@@ -42,10 +42,11 @@ std::pair<ComputeState, std::string> remote_compute_state(const state::Cluster& 
 Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout);
 // Signals the agent, and returns its pid or 0. It tries again for some seconds, in case helium_node is restarting.
-Result<pid_t> signal_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint, node::StopMode mode);
-// Waits until the agent with this pid has exited. If `is_extended`, the timeout counts from its last progress.
-Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpoint, pid_t pid, Timeout timeout,
-                            bool is_extended);
+Result<pid_t> signal_compute(const state::Cluster& cluster, const Endpoint& endpoint, node::StopMode mode);
+// Waits until the agent with this pid has exited. After `timeout`, it waits on for as long as the agent's last progress
+// is less than `stall_timeout` ago. Returns false if it gives up.
+Result<bool> wait_for_signaled_exit(const state::Cluster& cluster, const Endpoint& endpoint, pid_t pid, Timeout timeout,
+                                    Timeout stall_timeout);
 // Waits until the endpoint's current agent has exited, on any node. Returns false after the timeout.
 bool wait_for_compute_exit(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
 // Returns true if the endpoint is on another node, and the controller has declared that node down.
