@@ -175,28 +175,6 @@ std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
   return ids;
 }
 
-std::vector<uint64_t> ClusterConfig::safekeepers_for_new_timeline() const {
-  std::vector<uint64_t> candidates = active_safekeepers(), chosen;
-  if (!has_network()) return candidates;
-  const auto shared_failures = [&](uint64_t candidate) {
-    const NodeConfig* node = find_node(find_safekeeper(candidate)->node);
-    std::pair<int, int> zones_and_nodes;
-    for (const uint64_t id : chosen) {
-      const NodeConfig* other = find_node(find_safekeeper(id)->node);
-      zones_and_nodes.first += node && other && node->zone == other->zone;
-      zones_and_nodes.second += node == other;
-    }
-    return zones_and_nodes;
-  };
-  while (chosen.size() < 3 && !candidates.empty()) {
-    const auto best = std::ranges::min_element(candidates, {}, shared_failures);
-    chosen.push_back(*best);
-    candidates.erase(best);
-  }
-  std::ranges::sort(chosen);
-  return chosen;
-}
-
 const NodeConfig* ClusterConfig::find_node(NodeId id) const { return find_by(nodes, &NodeConfig::id, id); }
 
 NodeConfig* ClusterConfig::find_node(NodeId id) { return find_by(nodes, &NodeConfig::id, id); }

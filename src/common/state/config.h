@@ -264,6 +264,9 @@ struct ClusterConfig {
   // Returns true if the nodes have addresses, so that others can join. They then use TLS, relays and a shared object
   // store. Before `helium cluster enable`, the only node has no address, and uses Unix sockets.
   bool has_network() const { return nodes.size() != 1 || !nodes.front().host.empty(); }
+  // Returns true if the operator adds and replaces the storage daemons, and each timeline is on all active safekeepers.
+  // Otherwise the controller decides (docs/decisions/0087-what-depends-on-the-network.md).
+  bool is_placement_manual() const { return !has_network(); }
   // Returns a copy that has only what is needed to reach the safekeepers.
   ClusterConfig only_safekeepers() const { return {.host = host, .safekeepers = safekeepers, .own_node = own_node}; }
   const NodeConfig* find_node(NodeId id) const;
@@ -287,9 +290,7 @@ struct ClusterConfig {
   std::vector<wire::Member> as_members(const std::vector<uint64_t>& ids) const;
   // Returns the safekeepers on which new timelines may be created.
   std::vector<uint64_t> active_safekeepers() const;
-  // Returns the members for a new timeline. Without a network, these are all active safekeepers. With a network, they
-  // are three, in as many zones and on as many nodes as possible.
-  std::vector<uint64_t> safekeepers_for_new_timeline() const;
+
   TenantConfig* find_tenant(const TenantId& id);
   const TenantConfig* find_tenant(const TenantId& id) const;
   TimelineConfig* find_timeline(const TenantTimelineId& id);

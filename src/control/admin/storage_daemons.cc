@@ -70,7 +70,7 @@ Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig
 
 // Fails on several machines, where the control plane manages the storage daemons.
 Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
-  if (!config.has_network()) return {};
+  if (config.is_placement_manual()) return {};
   return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
               "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
 }

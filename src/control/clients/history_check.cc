@@ -28,9 +28,21 @@ bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Ls
 }
 
 // Returns `timeline` as if all its safekeepers had confirmed it, because an outdated control.db may not know that the
-// branch has WAL by now. If no members are recorded, the cluster's active safekeepers are assumed.
-state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, state::TimelineConfig timeline) {
-  if (timeline.members.empty()) timeline.members = config.safekeepers_for_new_timeline();
+// branch has WAL by now. If no members are recorded, the safekeepers' newest membership counts, or else all active
+// ones.
+state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, const TenantId& tenant,
+                                           state::TimelineConfig timeline) {
+  if (timeline.members.empty()) {
+    timeline.members = config.active_safekeepers();
+    uint32_t generation = 0;
+    for (const SafekeeperTimeline& each :
+         query_safekeepers(config, config.active_safekeepers(), {tenant, timeline.id})) {
+      if (each.membership.generation <= generation) continue;
+      generation = each.membership.generation;
+      timeline.members.clear();
+      for (const wire::Member& member : each.membership.members) timeline.members.push_back(member.id);
+    }
+  }
   timeline.confirmed_by = timeline.members;
   return timeline;
 }
@@ -51,7 +63,7 @@ bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vect
 HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
                                  const state::TimelineConfig& timeline, const PageserverTimeline& pageserver,
                                  std::span<const SafekeeperTimeline> responses) {
-  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  const std::vector<uint64_t> members = with_assumed_members(config, id.tenant, timeline).members;
   if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
     return compare_histories(pageserver, responses);
@@ -183,7 +195,7 @@ HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span
 Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
                          const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term) {
   const TenantTimelineId id{tenant, timeline.id};
-  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
   HELIUM_ASSIGN(const PageserverTimeline pageserver, pageserver_timeline(config, id));
   const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
   if (latest_term != nullptr) {
@@ -229,7 +241,7 @@ Result<Lsn> resolve_checked_now(const state::ClusterConfig& config, const Tenant
   if (pageserver->known_commit_lsn <= now && pageserver->ingest_error.empty()) return now;
   HELIUM_TRY(check_one_history(config, tenant, timeline));
   if (pageserver->known_commit_lsn <= now) return now;
-  HELIUM_ASSIGN(const Lsn again, resolve_now(config, tenant, with_assumed_members(config, timeline)));
+  HELIUM_ASSIGN(const Lsn again, resolve_now(config, tenant, with_assumed_members(config, tenant, timeline)));
   if (pageserver->known_commit_lsn <= again) return again;
   return fail(ErrorCode::kUnavailable,
               fmt::format("the responding safekeepers lack committed WAL of branch '{}'", timeline.branch_name),
@@ -266,7 +278,7 @@ std::string describe_history_conflict(const state::ClusterConfig& config, const 
   const TenantTimelineId id{tenant, timeline.id};
   const Result<PageserverTimeline> pageserver = pageserver_timeline(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
-  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
   const HistoryVerdict verdict =
       evaluate_timeline(config, id, timeline, *pageserver, query_safekeepers(config, members, id));
   return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict)

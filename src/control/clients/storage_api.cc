@@ -272,8 +272,8 @@ std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config, 
 
 Status check_safekeeper_majority(const state::ClusterConfig& config, std::vector<uint64_t> members) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config, members);
-  // On several machines, a new timeline has three members, however many safekeepers there are.
-  if (members.empty() && config.has_network() && reachable.size() >= 2) return {};
+  // With automatic placement, a new timeline has three members, however many safekeepers there are.
+  if (members.empty() && !config.is_placement_manual() && reachable.size() >= 2) return {};
   if (members.empty()) members = config.active_safekeepers();
   if (reachable.size() > members.size() / 2) return {};
   std::vector<std::string> unresponsive;

@@ -50,7 +50,8 @@ Status store_confirmations(state::Cluster& cluster, const TenantTimelineId& id, 
 
 // A restore must know which nodes have the timeline's WAL, to tell whether most of them have survived.
 Status upload_members_before_first_copy(const state::Cluster& cluster, const state::TimelineConfig& timeline) {
-  if (!cluster.config.has_network() || !timeline.confirmed_by.empty() || backup::upload_status(cluster).is_current)
+  if (cluster.config.is_placement_manual() || !timeline.confirmed_by.empty() ||
+      backup::upload_status(cluster).is_current)
     return {};
   const Status uploaded = backup::upload_state(cluster);
   if (uploaded) return {};
@@ -159,9 +160,9 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TimelineConfig* stored, find_recorded_timeline(cluster.config, id));
   state::TimelineConfig timeline = *stored;
-  // On several machines, a start does not wait for a member that is down. The placement controller creates its copy
-  // later.
-  if (cluster.config.has_network() && timeline.has_wal()) return {};
+  // With automatic placement, a start does not wait for a member that is down. The placement controller creates its
+  // copy later.
+  if (!cluster.config.is_placement_manual() && timeline.has_wal()) return {};
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
     // different list under the same membership generation number.

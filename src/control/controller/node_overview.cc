@@ -81,7 +81,7 @@ Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterCo
 
 NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
   NodeOverview overview;
-  if (!config.has_network()) return overview;
+  if (config.is_placement_manual()) return overview;
   const auto reports = get_from_control<nlohmann::json>(config, "/v1/node/reports");
   if (!reports)
     overview.findings.push_back(

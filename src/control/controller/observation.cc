@@ -51,7 +51,7 @@ placement::Policy policy_of(const state::ClusterConfig& config, const Settings& 
           .failover_window = std::chrono::seconds(settings.failover_window_seconds),
           .replaces_safekeepers = config.control.replaces_safekeepers,
           .is_paused = settings.is_paused,
-          .is_manual = !config.has_network()};
+          .is_manual = config.is_placement_manual()};
 }
 
 void update_detector(placement::Detector& detector, const state::ClusterConfig& config,

@@ -30,7 +30,7 @@ AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) {
 
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided) {
   std::vector<uint64_t> candidates = config.active_safekeepers(), chosen;
-  if (!config.has_network()) return candidates;
+  if (config.is_placement_manual()) return candidates;
   const auto node_of = [&](uint64_t id) { return config.find_node(config.find_safekeeper(id)->node); };
   std::erase_if(candidates, [&](uint64_t id) { return node_of(id) == nullptr; });
   std::map<state::NodeId, uint64_t> newest;

@@ -22,9 +22,8 @@ struct AvoidedDaemons {
 state::Document avoided_daemons_document(const AvoidedDaemons& avoided);
 AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster);  // It is empty if it cannot be read.
 
-// Returns the members for a new timeline, sorted. On one machine, these are all active safekeepers. On several
-// machines, they are up to three, and one that is avoided or draining is among them only if its node is needed. Does no
-// I/O.
+// Returns the members for a new timeline, sorted. With manual placement, these are all active safekeepers. Otherwise
+// they are up to three, and one that is avoided or draining is among them only if its node is needed. Does no I/O.
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided);
 
 // Returns the responding pageserver with the fewest tenants, preferring those that are neither avoided nor draining.

@@ -105,8 +105,8 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   HELIUM_ASSIGN(const fs::path pg_bin_dir, state::select_postgres(cluster, endpoint.pg_version));
   state::TimelineConfig described = *timeline;
   // A timeline is assigned its safekeepers when its first endpoint starts. Until then, list the active safekeepers,
-  // which it would be assigned.
-  if (described.members.empty()) described.members = cluster.config.safekeepers_for_new_timeline();
+  // from which they will be chosen.
+  if (described.members.empty()) described.members = cluster.config.active_safekeepers();
   Endpoint sized = endpoint;
   if (is_temporary(endpoint)) {
     const wire::ComputeUnits units = temporary_units(cluster, endpoint.tenant);
