@@ -87,3 +87,17 @@ def test_expensive_templates_are_compiled_once():
 def test_no_code_depends_on_the_level_of_optimization():
     """The precompiled header defines this macro even in units that are not optimized. Tests can use kSanitized."""
     assert [path for path, text in cpp_files().items() if "__OPTIMIZE__" in text] == []
+
+
+def test_only_the_known_files_depend_on_the_network():
+    """See docs/decisions/0087-what-depends-on-the-network.md before you add a file."""
+    transport = """cli/offline/nodes/enable common/state/cluster_dir common/state/config common/state/endpoint control/admin/find_setting
+        control/core/endpoints/registration control/core/endpoints/routes control/nodes/node_api control/nodes/node_rules
+        control/nodes/route_feed node/daemons/front node/daemons/node_marker node/supervisor/key_renewal node/supervisor/marker_watch"""
+    placement = """control/admin/storage_daemons control/clients/placement/choice control/clients/storage_api control/clients/timelines
+        control/controller/node_overview control/controller/observation"""
+    restore = "control/restore/cluster_restore control/restore/restored_config"
+    output = "control/admin/endpoint control/admin/nodes"
+    found = {posixpath.splitext(path)[0].removeprefix("src/") for path, text in cpp_files().items()
+             if not is_test_code(path) and re.search(r"\b(has_network|is_placement_manual)\(", text)}
+    assert found == set(f"{transport} {placement} {restore} {output}".split())

@@ -377,6 +377,7 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
     list.push_back({{"name", endpoint.name},
                     {"address", state::postgres_address(cluster, endpoint)},
                     {"http_port", endpoint.http_port},
+                    {"node", state::node_name_of(cluster.config, endpoint)},
                     {"connection_string", node::direct_uri(cluster, endpoint)},
                     {"tenant_id", to_string(endpoint.tenant)},
                     {"timeline_id", to_string(endpoint.timeline)},
@@ -386,7 +387,6 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
                     {"lsn", listed_lsn(cluster, endpoint, found)},
                     {"settings", endpoint.settings},
                     {"status", control::describe_state(cluster, endpoint, found)}});
-    if (cluster.config.has_network()) list.back()["node"] = state::node_name_of(cluster.config, endpoint);
   }
   const auto status = [](const json& each) {
     return each.value("status", "") + (each["mode"] == "primary" ? "" : " (" + each.value("mode", "") + ")");

@@ -68,7 +68,7 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
     }
     return turn_isolation_on(config);
   }));
-  return cluster.config.nodes.size() > 1 ? nodes::wait_for_nodes(cluster, kIsolationStepTimeout) : Status();
+  return nodes::wait_for_nodes(cluster, kIsolationStepTimeout);
 }
 
 }  // namespace
@@ -82,7 +82,7 @@ Status isolate_cluster(state::Cluster& cluster, const Confirmation& confirmed) {
     if (!supported)
       supported.error().hint = "Nothing was changed. docs/operations/isolation.md lists the requirements.";
     HELIUM_TRY(supported);
-    if (cluster.config.nodes.size() > 1) HELIUM_TRY(nodes::wait_for_nodes(cluster, kIsolationStepTimeout));
+    HELIUM_TRY(nodes::wait_for_nodes(cluster, kIsolationStepTimeout));
     const std::string effects =
         "Sandboxes cannot be turned off again. They block outgoing connections, and each reserves memory and "
         "disk space, so fewer endpoints may fit. See docs/operations/isolation.md.";

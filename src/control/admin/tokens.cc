@@ -32,8 +32,8 @@ Status rotate_keys(state::Cluster& cluster) {
   };
   HELIUM_ASSIGN(const auth::SecretKey key, run_step(&auth::Keyring::add_signing_key));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  // Each other node passes the key on to its endpoints once a second.
-  if (cluster.config.has_network()) std::this_thread::sleep_for(std::chrono::seconds(2));
+  // Each node passes the key on to its endpoints once a second.
+  std::this_thread::sleep_for(std::chrono::seconds(2));
   print_line("All nodes accept the new key.");
   HELIUM_TRY(run_step(&auth::Keyring::use_signing_key, key));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));

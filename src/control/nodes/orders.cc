@@ -73,7 +73,7 @@ Result<std::vector<std::string>> find_outdated_nodes(state::Cluster& cluster,
 Status wait_for_nodes(state::Cluster& cluster, Timeout timeout) {
   using namespace std::chrono_literals;
   HELIUM_TRY(cluster.refresh());
-  if (cluster.config.nodes.size() < 2) return {};
+  if (cluster.config.nodes.size() < 2) return {};  // This node needs no orders.
   const auto begin = std::chrono::steady_clock::now();
   notify_nodes(cluster.config);
   for (bool printed_notice = false;; std::this_thread::sleep_for(100ms)) {

@@ -264,8 +264,7 @@ Status store_file(const Cluster& cluster, const std::string& path, const std::st
 Status sync_state_files(const Cluster& cluster) {
   // The order of the set puts the CA's certificate before its key.
   std::set<std::string> paths{kCaCertificateFile, kCaKeyFile};
-  // All proxies must give a role that does not exist the same salt.
-  if (cluster.config.has_network()) paths.insert("proxy/secret");
+  paths.insert("proxy/secret");  // All proxies must give a role that does not exist the same salt.
   HELIUM_ASSIGN(const std::vector<Document> documents, cluster.state().list_all(kFileKind));
   for (const Document& document : documents) paths.insert(document.id);
   paths.erase(kConfigFile);  // Each load of the cluster does this file.

@@ -12,6 +12,7 @@
 #include "control/store/pgpass.h"
 #include "control/store/state_files.h"
 #include "node/endpoints/agents.h"
+#include "control/store/etcd/replica.h"
 
 namespace helium::control {
 namespace {
@@ -46,9 +47,10 @@ Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoi
 
 Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_t highest_known) {
   HELIUM_ASSIGN(const uint64_t number, auth::Keyring::next_start_number(state::keys_dir(cluster), highest_known));
-  // One machine has no other leader, and must be able to fence on a full disk.
-  if (cluster.config.has_network())
-    HELIUM_TRY(cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", number))}));
+  const Status stored = cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", number))});
+  // Without etcd there is no other leader, so a full disk need not prevent a fence.
+  if (!stored && (stored.error().code != ErrorCode::kNoSpace || state::etcd::is_replica(cluster.dir())))
+    return fail(stored.error());
   return number;
 }
 
