@@ -23,7 +23,8 @@ def cluster(one_machine):
 
 
 def metric(host, name):
-    page = host.run("curl", "--silent", "--header", "Host: localhost", f"http://{host.address}:7481/metrics").stdout
+    """Returns None while helium_control restarts, as a leader does when it loses its lease."""
+    page = host.run("curl", "--silent", "--header", "Host: localhost", f"http://{host.address}:7481/metrics", check=False).stdout
     found = re.search(rf"^helium_control_{name} (\d+)$", page, re.M)
     return found and int(found[1])
 

@@ -187,7 +187,7 @@ def test_a_drill_touches_no_node_and_gives_one_machine(three_nodes):
     cluster.continue_on(d, branch)
     branch.sql("INSERT INTO t VALUES (0)")
     assert branch.sql("SELECT count(*) FROM t") == 1001
-    assert "nodes" not in json.loads((d.disk / ".helium/config.json").read_text())
+    assert [each["host"] for each in json.loads((d.disk / ".helium/config.json").read_text())["nodes"]] == [""]
     assert "counter packets 0 " in d.run("nft", "list", "table", "ip", "drill").stdout
 
     branch.uri, cluster.host = original_uri, a

@@ -337,6 +337,9 @@ def test_an_agent_that_only_pretends_to_sleep_gets_no_free_processor_time(api, h
         open("sock/work", "w")
         in_background(work)
         """)
+    if not api.cluster.is_isolated:  # helium_node ends this attack in any cluster, so only its absence shows that the attack works.
+        os.kill(node := int((api.cluster.repo / "node.pid").read_text().split()[0]), signal.SIGSTOP)
+        request.addfinalizer(lambda: os.kill(node, signal.SIGCONT))
     (hostile.dir / "sock/begin").touch()
     wait_until((hostile.dir / "sock/agent.paused").exists)
 
