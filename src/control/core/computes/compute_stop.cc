@@ -140,8 +140,10 @@ Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>&
     if (has_exited) return {};
     return fail(ErrorCode::kTimeout,
                 fmt::format("endpoint {} did not stop within {} s", endpoint.name, timeout.count() / 1000),
-                "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
-                "acknowledged commit.");
+                mode != node::StopMode::kFast
+                    ? "Run the command again, and check 'helium logs'."
+                    : "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
+                      "acknowledged commit.");
   };
   Status first_error;
   bool has_stopped_any = false;
