@@ -1,6 +1,8 @@
 #include "cli/arguments.h"
 
 #include "cli/prompt.h"
+#include "common/base/output.h"
+#include "common/state/table.h"
 
 namespace helium::cli {
 
@@ -38,6 +40,16 @@ Command Command::flag_pair(Text name, std::optional<bool>& variable, Text if_tru
   return excludes("--" + name);
 }
 
+Command Command::json_value(Text key) const {
+  static bool as_json = false;
+  details_->action = [key, action = details_->action]() -> Status {
+    if (!as_json) return action();
+    HELIUM_ASSIGN(const std::string value, capture_result(action));
+    return state::print_json({{key, value}});
+  };
+  return json_flag(as_json);
+}
+
 Command Command::deletion_flag() const {
   return flag("-y,--yes", confirmation().of_anything, "Do not ask before a permanent deletion.");
 }
@@ -71,6 +83,16 @@ Command Command::point_in_time(clients::PointInTime& moment, Text lsn_option) co
     return time ? format_timestamp(*time) : text;
   });
   return excludes(lsn_option);
+}
+
+Result<std::string> capture_result(const Action& action) {
+  std::string result;
+  const OutputScope capture([&](std::FILE* stream, std::string_view text) {
+    stream == stdout ? void(result += text) : print_with(nullptr, stream, text);
+  });
+  HELIUM_TRY(action());
+  if (result.ends_with('\n')) result.pop_back();
+  return result;
 }
 
 CLI::Option* not_empty(CLI::Option* option) {

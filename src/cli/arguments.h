@@ -63,6 +63,8 @@ class Command {
   Command value_name(Text name) const { return with(last_option()->type_name(name)); }
 
   Command json_flag(bool& as_json) const { return flag("--json", as_json, "Print the output as JSON."); }
+  // Adds --json to a command whose only output is one value. It then prints {"KEY": "VALUE"}.
+  Command json_value(Text key) const;
   // Adds --yes to a command that calls confirm_permanent_deletion().
   Command deletion_flag() const;
   // Adds --mode, which sets selected_stop_mode.
@@ -105,6 +107,9 @@ struct CommandLine : Command {
 inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std::string& description) {
   return Command(&parent).group(name, description).get();
 }
+// Runs `action`, and returns what it would have printed to the standard output, without the last newline.
+Result<std::string> capture_result(const Action& action);
+
 // Rejects an empty value, so that an unset shell variable cannot select "now" or the default tenant.
 CLI::Option* not_empty(CLI::Option* option);
 

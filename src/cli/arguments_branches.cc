@@ -31,6 +31,7 @@ void add_history_commands(const Command& timeline) {
       .project(branches.tenant_id);
   add_command(timeline, "lsn-at", "Print the LSN that a branch had at a point in time.",
               HELIUM_ADMIN_ACTION(show_lsn_at, branch, time))
+      .json_value("lsn")
       .nonempty("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'.", kRequired)
       .nonempty("--branch-name", branch.name, "Name of the branch.", kShowsDefault)
       .project(branch.tenant_id);

@@ -126,7 +126,7 @@ void add_endpoint_commands(CommandLine& line) {
                                     "Restart an endpoint. This applies changes made with 'helium endpoint set'.",
                                     HELIUM_ADMIN_ACTION(restart_endpoint, endpoint_name, selected_stop_mode, cache)))
       .stop_mode();
-  add_for_endpoint(group, "stop", "Stop an endpoint.",
+  add_for_endpoint(group, "stop", "Stop an endpoint, or with --destroy delete it.",
                    HELIUM_ADMIN_ACTION(stop_endpoint, endpoint_name, selected_stop_mode, destroys))
       .stop_mode()
       .flag("--destroy", destroys, "Also delete the endpoint and its local files. The branch and its data are kept.");

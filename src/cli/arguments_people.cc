@@ -3,6 +3,7 @@
 #include "cli/arguments.h"
 #include "cli/remote/admin_command.h"
 #include "control/features/people/sso.h"
+#include "common/base/output.h"
 
 namespace helium::cli {
 namespace {
@@ -10,7 +11,10 @@ namespace {
 admin::PeopleOptions people_options;
 
 Status open_console(const ApiClient& api) {
-  if (!api.is_remote()) HELIUM_TRY(local_cluster.start_unless_running());
+  if (!api.is_remote()) {  // The standard output must have only the link.
+    const OutputScope redirection([](std::FILE*, std::string_view text) { print_with(nullptr, stderr, text); });
+    HELIUM_TRY(local_cluster.start_unless_running());
+  }
   return HELIUM_CALL(api, print_console_link, people_options);
 }
 
@@ -21,6 +25,7 @@ void add_user_commands(const Command& group) {
   };
   add("invite", "Print a link with which a person joins an organization.",
       HELIUM_ADMIN_ACTION(invite_user, people_options))
+      .json_value("url")
       .option("--role", people_options.role, "Role of the new member: viewer, member or admin.", kShowsDefault)
       .option("--org", people_options.organization, "Name or id of the organization. Default: the first one.");
   add_command(group, "list", "List all users and their roles.", HELIUM_ADMIN_ACTION(list_users, people_options))
@@ -65,7 +70,8 @@ void add_sso_commands(const Command& group) {
       .option("--scopes", sso.scopes, "Scopes to request, separated by spaces.", kShowsDefault)
       .option("--label", sso.label, "Name of the provider on the sign-in page.", kShowsDefault);
   add_command(group, "show", "Show the settings, and the redirect URI that the provider needs.",
-              HELIUM_ADMIN_ACTION(show_sso, people_options));
+              HELIUM_ADMIN_ACTION(show_sso, people_options))
+      .json_flag(people_options.as_json);
   add_command(group, "disable", "Turn single sign-on off, and end the sessions of its users.",
               HELIUM_ADMIN_ACTION(disable_sso, people_options));
 }
@@ -76,6 +82,7 @@ void add_people_commands(CommandLine& line) {
   add_command(line, "console",
               "Print a link that signs you in to the web console once. Starts the cluster if necessary.",
               AdminAction{open_console})
+      .json_value("url")
       .nonempty("--user", people_options.user,
                 "Email address or id of the user to sign in, who can then set a new password. Default: the built-in "
                 "operator.");
@@ -94,6 +101,7 @@ void add_key_commands(CommandLine& line) {
     return HELIUM_CALL(api, create_key, key);
   }};
   add_command(group, "create", "Create an API key and print it. The key cannot be shown again.", create)
+      .json_value("key")
       .option("name", key.name, "Name of the key, for example its owner or purpose.", kRequired)
       .flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.")
       .nonempty("--project,--tenant-id", key.project,

@@ -88,11 +88,17 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
     // If the current command group has no similar subcommand, search all groups, because the user may have typed a
     // valid subcommand under the wrong group, as in 'helium endpoint branch'.
     if (suggestions.empty() && group != &app) {
+      const std::string known = state::join_alternatives(paths);
       paths.clear();
       collect_paths(app, "", paths);
       // If the word names a group, suggest the group but not each of its subcommands.
       std::erase_if(paths, [&](const std::string& each) { return each.starts_with(word + " "); });
       suggestions = state::similar_commands(word, paths);
+      // The deletion of another kind of object is never a safe guess.
+      std::erase_if(suggestions, [&](const std::string& each) {
+        return !each.ends_with(word) || word == "delete" || word == "remove";
+      });
+      if (suggestions.empty()) text += "; expected " + known;
       path.clear();
     }
     for (std::string& each : suggestions) each = "helium " + path + each;
@@ -111,6 +117,7 @@ std::string describe_unknown_option(const CLI::App& app, const std::string& what
   for (const CLI::Option* each : parsed_command(app).get_options()) {
     for (const std::string& name : each->get_lnames()) names.push_back("--" + name);
   }
+  if (std::ranges::count(names, option) > 0) return fmt::format("; put {} after the command", option);
   const std::vector<std::string> suggestions = state::similar_words(option, names);
   return suggestions.empty() ? "" : "; did you mean " + state::join_alternatives(suggestions) + "?";
 }

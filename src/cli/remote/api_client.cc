@@ -65,7 +65,7 @@ Result<http::Response> ApiClient::send(const std::string& method, const std::str
   std::string hint = "Check the URL, and that the server is running and listens for other machines.";
   if (error.message.contains("certificate")) {
     hint = "The URL must have a host name of the certificate, such as api.DOMAIN. If the server uses its own CA, pass "
-           "a copy of its file proxy/ca.crt to 'helium context add' with --ca-file.";
+           "the output of 'helium ca' to 'helium context add' with --ca-file.";
   } else if (error.code == ErrorCode::kTimeout && method != "GET") {
     hint = "The server may have made the change. Check that before you repeat the command.";
   }

@@ -267,4 +267,8 @@ Status isolate_cluster(state::Cluster& cluster, const Confirmation& confirmed);
 // Takes NAME=VALUE with absolute paths. The caller checks the values against its machine, and restarts its daemons.
 Status store_settings(state::Cluster& cluster, const std::vector<std::string>& words);
 
+// Checks and stores settings for a remote client. It restarts nothing.
+Status change_settings(state::Cluster& cluster, const std::vector<std::string>& words);
+Status show_settings(state::Cluster& cluster, const std::string& name, bool as_json);
+
 }  // namespace helium::admin

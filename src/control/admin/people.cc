@@ -154,9 +154,20 @@ Status move_project(state::Cluster& cluster, const PeopleOptions& options) {
   return {};
 }
 
-Status show_sso(state::Cluster& cluster, const PeopleOptions&) {
+Status show_sso(state::Cluster& cluster, const PeopleOptions& options) {
   HELIUM_ASSIGN(const people::SsoSettings settings, people::load_sso_settings(cluster));
-  print_line("Redirect URI: {}", settings.client(people::console_url(cluster.config)).redirect_uri);
+  const std::string redirect_uri = settings.client(people::console_url(cluster.config)).redirect_uri;
+  if (options.as_json) {
+    nlohmann::json mappings = nlohmann::json::array();
+    for (const people::GroupMapping& each : settings.mappings)
+      mappings.push_back({{"group", each.group}, {"role", people::role_name(each.role)}, {"org", each.organization}});
+    return state::print_json({{"redirect_uri", redirect_uri},
+                              {"issuer", settings.issuer},
+                              {"client_id", settings.client_id},
+                              {"scopes", settings.scopes},
+                              {"mappings", mappings}});
+  }
+  print_line("Redirect URI: {}", redirect_uri);
   if (settings.issuer.empty()) {
     print_line("Single sign-on is off.");
     return {};

@@ -63,11 +63,16 @@ Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std
   const Result<TenantId> id = parse_tenant_id(text);
   if (id) return id;
   std::vector<TenantId> matches;
+  std::vector<std::string> names;
   for (const state::TenantConfig& each : config.tenants) {
+    if (!each.project.deleted && !each.project.name.empty()) names.push_back(each.project.name);
     const bool is_named = each.project.name == text && !each.project.deleted;
     if (is_named || (text.size() >= 8 && to_string(each.id).starts_with(text))) matches.push_back(each.id);
   }
   if (matches.size() == 1) return matches.front();
+  if (const std::vector<std::string> similar = state::similar_words(text, names); matches.empty() && !similar.empty())
+    return fail(ErrorCode::kInvalid,
+                fmt::format("there is no project '{}'; did you mean {}?", text, state::join_alternatives(similar)));
   return fail(ErrorCode::kInvalid,
               matches.empty()
                   ? id.error().message + ", or the name of a project"
@@ -118,7 +123,9 @@ std::string project_label(const state::ClusterConfig& config, const TenantId& id
 Result<const state::TimelineConfig*> find_branch(const state::TenantConfig& tenant, const std::string& branch_name) {
   if (const state::TimelineConfig* timeline = tenant.find_branch(branch_name)) return timeline;
   std::vector<std::string> names;
-  for (const state::TimelineConfig& timeline : tenant.timelines) names.push_back(timeline.branch_name);
+  for (const state::TimelineConfig& timeline : tenant.timelines) {
+    if (timeline.branch.is_listed()) names.push_back(timeline.branch_name);
+  }
   const std::vector<std::string> matches = state::similar_words(branch_name, names);
   return fail(ErrorCode::kNotFound,
               fmt::format("tenant {} has no branch '{}' (branches: {})", to_string(tenant.id), branch_name,

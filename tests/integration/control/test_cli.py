@@ -226,6 +226,8 @@ def test_unknown_words_get_a_suggestion(make_cluster):
             (["endpoint", "strat", "main"], ["unknown command 'endpoint strat'", "'helium endpoint start'"]),
             (["endpoint", "branch"], ["'helium timeline branch'"]),
             (["endpiont", "list"], ["'helium endpoint'"]),
+            (["endpoint", "delete", "main"], ["unknown command 'endpoint delete'; expected 'create'"]),
+            (["--project", "shop", "branch", "list"], ["put --project after the command"]),
             (["init", "--safekeper-port", "1"], ["did you mean '--safekeeper-port'"])):
         error = cluster.expect_error(*arguments, status=2)
         assert all(word in error for word in words), error

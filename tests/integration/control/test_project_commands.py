@@ -96,6 +96,14 @@ def test_the_operators_commands_work_remotely_only_with_a_key_for_them(api, remo
     operator("timeline", "delete", "trial", "--yes")
     operator("tenant", "delete", other, "--yes")
     assert "works only on the server" in operator.error("timeline", "export", "--to", "x")
+    before = api.cluster.helium("config", "get", "endpoints-max").strip()
+    assert "is '1999'" in operator("config", "set", "endpoints-max", "1999")
+    assert operator.json("config", "get")["endpoints-max"] == api.cluster.helium("config", "get", "endpoints-max").strip() == "1999"
+    operator("config", "set", "endpoints-max", before)
+    assert "work_mme" in operator.error("config", "set", "postgres.work_mme", "1MB")
+    assert "absolute path" in operator.error("config", "set", "tls-cert", "cert.pem")
+    assert "--server-commands" in remote.error("config", "get")
+    assert "did you mean 'shop'" in operator.error("timeline", "list", "--project", "shpo")
     use("derived", key("POST", "/api_keys", {"key_name": "derived", "runs_server_commands": True})["key"])
     assert "--server-commands" in operator.error("tenant", "list")
 
@@ -298,3 +306,14 @@ def test_every_command_uses_the_selected_project_and_a_permanent_deletion_asks(m
                               env=os.environ | {"HELIUM_REPO_DIR": cluster.repo, "HELIUM_PROJECT": toy.project_id}).returncode == status
         os.close(keyboard), os.close(terminal)
     assert ["dev" in in_toy("timeline", "list", "--project", each.project_id).stdout for each in (live, toy)] == [True, False]
+
+
+def test_values_and_statuses_are_available_as_json(api):
+    def result(*command):
+        return json.loads(api.cluster.run(*command, "--json", check=False).stdout)
+
+    for *command, key in (("ca", "certificate"), ("auth", "password", "password"), ("auth", "token", "token"), ("cluster", "key", "key")):
+        assert result(*command) == {key: api.cluster.helium(*command).strip()}
+    assert result("console")["url"].startswith("http") and result("sso", "show")["mappings"] == []
+    assert [(each["name"], each["status"]) for each in result("proxy", "status")] == [("proxy", "running")]
+    assert {"severity": "ok", "message": "authentication is on"} in result("doctor")

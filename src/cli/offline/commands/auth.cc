@@ -108,11 +108,13 @@ void add_auth_commands(CommandLine& line) {
               "Show the signing keys, the replica tokens, and whether each process rejects unauthenticated requests.",
               show_auth)
       .json_flag(api_options().as_json);
-  add_command(group, "password", "Print the password of the superuser cloud_admin.", show_password);
+  add_command(group, "password", "Print the password of the superuser cloud_admin.", show_password)
+      .json_value("password");
   add_command(group, "token",
               "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or create a token for an "
               "external replica.",
               token)
+      .json_value("token")
       .nonempty("--replica", replica,
                 "Create a token with this name, with which a plain PostgreSQL standby or pg_receivewal can read WAL.")
       .option("--branch-name", branch, "Name of the branch whose WAL the replica may read.", kShowsDefault)

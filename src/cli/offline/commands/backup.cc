@@ -145,7 +145,8 @@ void add_backup_commands(CommandLine& line) {
       line.group("cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
   add_command(group, "key",
               "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
-              print_cluster_key);
+              print_cluster_key)
+      .json_value("key");
   const Command command =
       add_command(group, "restore",
                   "Rebuild a lost cluster from its object store, in an empty cluster directory. If the command is "

@@ -29,6 +29,7 @@
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
+#include "control/admin/settings_change.h"
 
 namespace helium::cli {
 namespace {
@@ -214,8 +215,8 @@ Status init_cluster(InitOptions options) {
       state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
   for (const std::string& host : {config.control.listen.host, config.proxy.listen.host})
-    if (host != state::FrontPorts().host) HELIUM_TRY(check_listen_host(host));
-  HELIUM_TRY(check_new_certificate(config.proxy));
+    if (host != state::FrontPorts().host) HELIUM_TRY(admin::check_listen_host(host));
+  HELIUM_TRY(admin::check_new_certificate(config.proxy));
   if (options.isolation == "tenants" || (options.isolation.empty() && cluster.dir() == state::packaged_cluster_dir()))
     config.isolation.enabled = config.compute_limits.enabled = config.postgres.superuser = true;
   Status supported = node::check_isolation_supported(config, cluster.dir());

@@ -35,13 +35,8 @@ Status exec_psql(admin::ConnectTarget target, std::vector<std::string> arguments
     arguments.erase(option, option + 2);
   }
   if (!arguments.empty() && arguments.front() == "--") arguments.erase(arguments.begin());
-  std::string found;
-  {
-    const OutputScope capture([&](std::FILE* stream, std::string_view text) {
-      stream == stdout ? void(found += text) : print_with(nullptr, stream, text);
-    });
-    HELIUM_TRY(HELIUM_CALL(ApiClient(), print_socket, target));
-  }
+  const Action print_socket = [&] { return HELIUM_CALL(ApiClient(), print_socket, target); };
+  HELIUM_ASSIGN(const std::string found, capture_result(print_socket));
   std::string name, port;
   std::istringstream(found) >> name >> port;
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
@@ -93,6 +88,7 @@ void add_connect_commands(CommandLine& line) {
               "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts the "
               "branch's endpoint if necessary.",
               [] { return HELIUM_CALL(ApiClient(), print_connection_string, target, database); })
+      .json_value("uri")
       .nonempty("branch", target.name, "Name of a branch or an endpoint. Default: the default branch.")
       .option("-d,--database", database, "Name of the database.", kShowsDefault)
       .project(target.tenant_id);

@@ -44,11 +44,17 @@ namespace fs = std::filesystem;
 
 struct Findings {
   size_t problems = 0;
-  void ok(const std::string& text) const { print_line("{}       {}", paint(Colour::kGreen, "ok"), text); }
-  void warning(const std::string& text) const { print_line("{}  {}", paint(Colour::kYellow, "warning"), text); }
+  json list = json::array();
+
+  void print(Colour colour, const std::string& severity, const std::string& text) {
+    list.push_back({{"severity", severity}, {"message", text}});
+    if (!api_options().as_json) print_line("{}{:{}}{}", paint(colour, severity), "", 9 - severity.size(), text);
+  }
+  void ok(const std::string& text) { print(Colour::kGreen, "ok", text); }
+  void warning(const std::string& text) { print(Colour::kYellow, "warning", text); }
   void problem(const std::string& text) {
     ++problems;
-    print_line("{}  {}", paint(Colour::kRed, "problem"), text);
+    print(Colour::kRed, "problem", text);
   }
   void add(bool is_problem, const std::string& text) { is_problem ? problem(text) : warning(text); }
   template <typename T>
@@ -339,6 +345,7 @@ Status run_doctor() {
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
   if (is_loaded) diagnose_cluster(cluster, findings);
+  if (api_options().as_json) HELIUM_TRY(state::print_json(findings.list));
   if (findings.problems == 0) return {};
   return fail(ErrorCode::kInvalid,
               fmt::format("found {} problem{}", findings.problems, findings.problems == 1 ? "" : "s"));
@@ -350,7 +357,8 @@ void add_doctor_command(CommandLine& line) {
   add_command(line, "doctor",
               "Check the machine and the cluster for problems, and print how to fix them. "
               "Exits with status 1 if it finds a problem.",
-              run_doctor);
+              run_doctor)
+      .json_flag(api_options().as_json);
 }
 
 }  // namespace helium::cli

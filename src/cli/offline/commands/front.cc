@@ -108,7 +108,8 @@ void add_front_commands(CommandLine& line) {
   add_command(line, "ca",
               "Print the certificate of the cluster's certificate authority, with which clients verify the proxy "
               "and the API.",
-              print_ca);
+              print_ca)
+      .json_value("certificate");
   const Command control = add_front_group(line, "control", "the control plane", "serves the API and wakes endpoints");
   add_command(control, "backup", "Write a consistent copy of control.db to a file. The cluster may be running.", [] {
     return back_up_state(file);

@@ -137,7 +137,8 @@ json fetch_reconcilers(const state::ClusterConfig& config) {
 
 void print_reconciler_problems(const json& reconcilers) {
   constexpr int64_t kLongRunSeconds = 60;
-  if (reconcilers.is_null()) return print_line("\nThe control plane does not report on its reconcilers.");
+  if (reconcilers.is_null())
+    return print_line("\nThe control plane does not respond, so the state of its background work is unknown.");
   std::vector<std::vector<std::string>> rows;
   for (const auto& each : reconcilers.get<std::vector<control::ReconcilerStatus>>()) {
     const std::string problem =

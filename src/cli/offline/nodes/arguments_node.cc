@@ -93,10 +93,11 @@ void add_to_cluster_group(const Command& group) {
       .flag("--resume", placement.resume, "End a pause.")
       .excludes("--pause")
       .flag("--json", placement.as_json, "Print the nodes, the moves in progress and the violated rules as JSON.");
-  add_command(group, "isolate",
-              "Run each endpoint in its own sandbox from now on. This stops all endpoints, and empties their "
-              "unlogged tables. See docs/operations/isolation.md.",
-              HELIUM_ADMIN_ACTION(isolate_cluster, confirmation()))
+  add_command(
+      group, "isolate",
+      "Run each endpoint in its own sandbox from now on. This cannot be undone. It stops all endpoints, and empties their "
+      "unlogged tables. See docs/operations/isolation.md.",
+      HELIUM_ADMIN_ACTION(isolate_cluster, confirmation()))
       .deletion_flag();
 }
 
@@ -110,6 +111,7 @@ void add_join_commands(const Command& group) {
     return HELIUM_CALL(api, print_join_token, token);
   }};
   add_command(group, "token", "Print a token with which one machine can join the cluster.", print_token)
+      .json_value("token")
       .option("--roles", token.roles,
               "Roles that the node may have: all, or any of control, safekeeper, pageserver, compute and proxy.",
               kShowsDefault)
@@ -117,6 +119,7 @@ void add_join_commands(const Command& group) {
               "Time for which the token is valid. Default: 1h, and no limit for a reusable token.")
       .flag("--reusable", token.is_reusable, "Let any number of machines join with the token.")
       .flag("--from-stdin", reads_token, "Read the token from the standard input instead of creating one.")
+      .excludes("--json")
       .option("--name", token.name, "Name of the token. An earlier token with that name is revoked.");
   add_command(group, "revoke-tokens", "Revoke all join tokens. Nodes that have joined are not affected.",
               HELIUM_ADMIN_ACTION(revoke_join_tokens));

@@ -128,7 +128,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
   }
   if (const Input egress = input["egress"]) {
     if (!call.cluster.config.isolation.enabled)
-      egress.reject("has no effect, because this cluster does not isolate tenants");
+      egress.reject("has no effect, because this cluster does not isolate tenants (see 'helium cluster isolate')");
     if (egress.text() != before.egress) {
       check_egress(call, egress);
       settings.egress = call.audit_details["egress"] = egress.text();
