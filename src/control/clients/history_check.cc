@@ -61,9 +61,8 @@ bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vect
 
 // Like compare_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
 HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                 const state::TimelineConfig& timeline, const PageserverTimeline& pageserver,
-                                 std::span<const SafekeeperTimeline> responses) {
-  const std::vector<uint64_t> members = with_assumed_members(config, id.tenant, timeline).members;
+                                 const state::TimelineConfig& timeline, const std::vector<uint64_t>& members,
+                                 const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
   if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
     return compare_histories(pageserver, responses);
@@ -202,7 +201,7 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
     *latest_term = pageserver.latest_term;
     for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
   }
-  const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, pageserver, responses);
+  const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, members, pageserver, responses);
   if (verdict.kind == HistoryVerdict::Kind::kConsistent) return {};
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
@@ -280,7 +279,7 @@ std::string describe_history_conflict(const state::ClusterConfig& config, const 
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
   const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
   const HistoryVerdict verdict =
-      evaluate_timeline(config, id, timeline, *pageserver, query_safekeepers(config, members, id));
+      evaluate_timeline(config, id, timeline, members, *pageserver, query_safekeepers(config, members, id));
   return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict)
                                                          : "";
 }

@@ -150,10 +150,12 @@ Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>&
   for (size_t i = 0; i < endpoints.size(); ++i) {
     const Endpoint& endpoint = endpoints[i];
     Status stopped = agents[i] == 0 ? Status() : wait_for_exit(endpoint, agents[i]);
-    // For another node, compute_state() relies on this record. The controller repeats it.
-    if (stopped && !is_local(cluster.config, endpoint)) (void)record_stop(cluster, endpoint);
+    // For another node, compute_state() relies on the record of the stop. The controller repeats both calls.
+    if (stopped && !is_local(cluster.config, endpoint))
+      (void)record_stop(cluster, endpoint);
+    else if (stopped && agents[i] != 0)
+      (void)import_system_settings(cluster, endpoint);
     if (agents[i] == 0) continue;
-    if (stopped) (void)import_system_settings(cluster, endpoint);  // The next start repeats this.
     if (!stopped && stopped.error().code == ErrorCode::kUnavailable) stopped = end_assignment(cluster, endpoint);
     if (stopped) print_line("endpoint {} stopped", endpoint.name);
     has_stopped_any |= stopped.has_value();

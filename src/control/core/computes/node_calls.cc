@@ -193,7 +193,7 @@ Result<pid_t> signal_compute(const state::Cluster& cluster, const Endpoint& endp
 Result<bool> wait_for_signaled_exit(const state::Cluster& cluster, const Endpoint& endpoint, pid_t pid, Timeout timeout,
                                     Timeout stall_timeout) {
   if (is_local(cluster.config, endpoint)) return node::wait_for_agent_exit(cluster, endpoint, timeout, stall_timeout);
-  auto deadline = std::chrono::steady_clock::now() + std::max(timeout, kComputeQueryTimeout);
+  auto deadline = std::chrono::steady_clock::now() + std::max({timeout, stall_timeout / 4, kComputeQueryTimeout});
   for (;; std::this_thread::sleep_for(kRemoteExitPoll)) {
     // A failed request is repeated, because helium_node may be restarting.
     const Result<pid_t> current = query_remote_pid(cluster, endpoint.name);
