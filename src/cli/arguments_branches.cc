@@ -16,7 +16,7 @@ Command with_initdb_options(const Command& command, state::InitdbOptions& cluste
 }
 
 void add_history_commands(const Command& timeline) {
-  static admin::BranchSelector branches, branch{.name = "main"};
+  static admin::BranchSelector branches, branch;
   static std::string time;
   static bool as_json = false;
   add_command(timeline, "size", "Show the logical size of each branch, and the storage that its layers and WAL use.",
@@ -33,7 +33,7 @@ void add_history_commands(const Command& timeline) {
               HELIUM_ADMIN_ACTION(show_lsn_at, branch, time))
       .json_value("lsn")
       .nonempty("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'.", kRequired)
-      .nonempty("--branch-name", branch.name, "Name of the branch.", kShowsDefault)
+      .nonempty("--branch-name", branch.name, "Name of the branch. Default: the default branch.")
       .project(branch.tenant_id);
 }
 
@@ -175,7 +175,8 @@ void add_timeline_commands(CommandLine& line) {
               "Create a branch from the current state of another branch, or from an earlier time or LSN.",
               HELIUM_ADMIN_ACTION(branch_timeline, branch))
       .option("--branch-name", branch.branch_name, "Name of the new branch.", kRequired)
-      .option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.", kShowsDefault)
+      .option("--ancestor-branch-name", branch.ancestor_branch_name,
+              "Name of the parent branch. Default: the default branch.", kNotEmpty)
       .point_in_time(branch.moment, "--ancestor-start-lsn")
       .project(branch.tenant_id)
       .option("--timeline-id", branch.timeline_id,

@@ -54,7 +54,8 @@ void add_configuration_commands(const Command& group) {
   Command command = add_command(group, "create", "Create an endpoint on a branch, without starting it.",
                                 HELIUM_ADMIN_ACTION(create_endpoint, create));
   command.option("name", create.name, "Name of the new endpoint.", kRequired)
-      .option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.", kShowsDefault)
+      .option("--branch-name", create.branch_name,
+              "Name of the branch that the endpoint runs on. Default: the default branch.", kNotEmpty)
       .project(create.tenant_id)
       .nonempty("--lsn", create.moment.lsn,
                 "Create a read-only endpoint that shows the branch as of this LSN, for example 0/16F9A00. The LSN is "

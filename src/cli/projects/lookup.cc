@@ -32,7 +32,9 @@ Result<json> pick_by_name(const json& objects, const std::string& kind, const st
   for (const json& each : objects) {
     // The id of a database is a number that the API's paths do not use, so it does not count.
     if (each.contains("id") && each["id"] == name) return each;
-    if (field_text(each, "name") == name) named.push_back(each);
+    // `helium status` shows the first 8 digits of a project's id.
+    const bool is_short_id = kind == "project" && name.size() >= 8 && field_text(each, "id").starts_with(name);
+    if (field_text(each, "name") == name || is_short_id) named.push_back(each);
   }
   if (named.size() == 1) return named.front();
   if (named.empty()) {

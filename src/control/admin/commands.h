@@ -50,7 +50,7 @@ struct BranchOptions {
   std::string tenant_id;
   std::string timeline_id;
   std::string branch_name;
-  std::string ancestor_branch_name = "main";
+  std::string ancestor_branch_name;  // Empty for the default branch.
   clients::PointInTime moment;
 };
 HELIUM_FIELDS(BranchOptions, tenant_id, timeline_id, branch_name, ancestor_branch_name, moment)
@@ -115,7 +115,7 @@ struct EndpointOptions {
 
 struct EndpointCreateOptions : EndpointOptions {
   std::string tenant_id;
-  std::string branch_name = "main";
+  std::string branch_name;      // Empty for the default branch.
   clients::PointInTime moment;  // If set, the endpoint is read-only and shows the branch as of this time or LSN.
   bool hot_standby = false;
   std::optional<int> pg_version;  // The PostgreSQL major version. If unset, the branch's version is used.

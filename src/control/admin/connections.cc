@@ -19,9 +19,16 @@ namespace {
 // Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
 Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
   const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
-  if (!tenant || !(*tenant)->find_branch(target.name)) {
-    Result<state::Endpoint> named = control::load_endpoint(cluster, target.name);
-    if (named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id))) return named;
+  const state::TimelineConfig* const same_name = tenant ? (*tenant)->find_branch(target.name) : nullptr;
+  const Result<state::Endpoint> named = control::load_endpoint(cluster, target.name);
+  const bool names_endpoint = named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id));
+  // A restricted key can create an expiring branch of any name, and must not get the superuser's session that way.
+  if (names_endpoint && same_name && same_name->branch.expires_at != 0 && same_name->id != named->timeline)
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'{}' is both an expiring branch and an endpoint of another branch", target.name),
+                "Choose the project with --project, or rename the branch with 'helium branch rename'.");
+  if (!same_name) {
+    if (names_endpoint) return named;
     const auto& all = cluster.config.tenants;
     const auto other = std::ranges::find_if(
         all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
@@ -30,10 +37,9 @@ Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarge
                   fmt::format("Add --tenant-id {}.", to_string(other->id)));
   }
   if (!tenant) return fail(tenant.error());
-  const bool uses_default_branch = target.name.empty() && !(*tenant)->timelines.empty();
+
   HELIUM_ASSIGN(const state::TimelineConfig* branch,
-                clients::find_branch(
-                    **tenant, uses_default_branch ? control::default_branch(**tenant).branch_name : target.name));
+                clients::find_branch(**tenant, control::branch_name_or_default(**tenant, target.name)));
   const std::vector<state::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
   if (const state::Endpoint* primary = state::primary_among(endpoints, branch->id)) return *primary;
   EndpointCreateOptions options;

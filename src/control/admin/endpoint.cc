@@ -80,15 +80,20 @@ Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options
   return {};
 }
 
-// Returns the LSN to list for the endpoint, or null if it is unknown.
-json listed_lsn(const state::Cluster& cluster, const state::Endpoint& endpoint, state::ComputeState state) {
+// Returns the LSN to list for the endpoint, or null if it is unknown. `silent` collects the pageservers that do not
+// respond.
+json listed_lsn(const state::Cluster& cluster, const state::Endpoint& endpoint, state::ComputeState state,
+                std::set<uint64_t>& silent) {
   if (endpoint.mode == EndpointMode::kStatic) return to_string(endpoint.lsn);
   if (endpoint.mode == EndpointMode::kStandby && state == state::ComputeState::kRunning) {
     json status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
     return status.is_object() ? status["lsn"] : json();
   }
+  const uint64_t pageserver = cluster.config.pageserver_of(endpoint.tenant).id;
+  if (silent.contains(pageserver)) return {};
   const Result<clients::PageserverTimeline> timeline =
       clients::pageserver_timeline(cluster.config, {endpoint.tenant, endpoint.timeline});
+  if (!timeline && !clients::check_pageserver(cluster.config, pageserver)) silent.insert(pageserver);
   return timeline ? json(to_string(timeline->last_record_lsn)) : json();
 }
 
@@ -175,10 +180,11 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   HELIUM_TRY(check_endpoint_name_unused(cluster, options.name));
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
   const state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
-  HELIUM_ASSIGN(const state::TimelineConfig* timeline, clients::find_branch(*tenant, options.branch_name));
+  const std::string branch_name = control::branch_name_or_default(*tenant, options.branch_name);
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, clients::find_branch(*tenant, branch_name));
   if (options.pg_version && *options.pg_version != timeline->pg_version) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' uses PostgreSQL {}, not {}", options.branch_name, timeline->pg_version,
+                fmt::format("branch '{}' uses PostgreSQL {}, not {}", timeline->branch_name, timeline->pg_version,
                             *options.pg_version),
                 "Omit --pg-version.");
   }
@@ -208,7 +214,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + endpoint.name));
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
     HELIUM_TRY(check_endpoint_name_unused(cluster, endpoint.name, endpoint.branch_id));
-    HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(current, options.branch_name));
+    HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(current, branch_name));
     if (endpoint.mode != EndpointMode::kStatic) endpoint.set_branch(*branch);
     HELIUM_TRY(control::check_may_start(cluster, endpoint));
     plan_endpoint_step(operation, "create_compute", endpoint, control::put_endpoint_step(endpoint));
@@ -371,6 +377,7 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
     only = tenant->id;
   }
   json list = json::array();
+  std::set<uint64_t> silent;
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (only && endpoint.tenant != *only) continue;
     const state::ComputeState found = control::compute_state(cluster, endpoint);
@@ -384,7 +391,7 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
                     {"branch_name", endpoint.branch_name},
                     {"pg_version", endpoint.pg_version},
                     {"mode", mode_name(endpoint.mode)},
-                    {"lsn", listed_lsn(cluster, endpoint, found)},
+                    {"lsn", listed_lsn(cluster, endpoint, found, silent)},
                     {"settings", endpoint.settings},
                     {"status", control::describe_state(cluster, endpoint, found)}});
   }

@@ -9,6 +9,7 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/hidden_snapshots.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::admin {
 namespace {
@@ -109,7 +110,9 @@ Status run_tenant_maintenance(state::Cluster& cluster, const BranchSelector& sel
 }
 
 Status show_lsn_at(state::Cluster& cluster, const BranchSelector& selector, const std::string& time) {
-  return for_each_branch(cluster, selector, [&](const auto& id, const auto& timeline) -> Status {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
+  const BranchSelector one{selector.tenant_id, control::branch_name_or_default(*tenant, selector.name)};
+  return for_each_branch(cluster, one, [&](const auto& id, const auto& timeline) -> Status {
     HELIUM_ASSIGN(const clients::BranchPoint point,
                   clients::choose_branch_point(cluster.config, id.tenant, timeline, {.time = time}));
     print_line("{}", to_string(point.lsn));

@@ -160,6 +160,7 @@ Status create_timeline(state::Cluster& cluster, const TimelineCreateOptions& opt
   HELIUM_ASSIGN(const state::InitdbOptions initdb, select_version(cluster, options.cluster));
   HELIUM_TRY(check_storage(cluster.config, cluster.config.pageserver_of(id.tenant).id));
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(control::check_not_deleted(current));
     HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
     HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
     control::plan_creation(operation,
@@ -177,10 +178,12 @@ Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
   const state::TenantConfig& tenant = *cluster.config.find_tenant(tenant_id);
   HELIUM_TRY(clients::check_new_branch_name(tenant, options.branch_name));
-  HELIUM_ASSIGN(const state::TimelineConfig* ancestor, clients::find_branch(tenant, options.ancestor_branch_name));
+  const std::string parent = control::branch_name_or_default(tenant, options.ancestor_branch_name);
+  HELIUM_ASSIGN(const state::TimelineConfig* ancestor, clients::find_branch(tenant, parent));
   HELIUM_ASSIGN(const TimelineId id, clients::choose_timeline_id(cluster.config, options.timeline_id));
   HELIUM_ASSIGN(const BranchOrigin origin, choose_origin(cluster, tenant_id, *ancestor, options.moment, id));
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(control::check_not_deleted(current));
     HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
     HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
     HELIUM_TRY(control::plan_branch(current, operation, origin.spec));
@@ -190,7 +193,7 @@ Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
   HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, {tenant_id, id}));
   print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id),
-             to_string(timeline->start_lsn), to_string(tenant_id), options.ancestor_branch_name);
+             to_string(timeline->start_lsn), to_string(tenant_id), parent);
   return {};
 }
 

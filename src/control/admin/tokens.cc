@@ -17,6 +17,7 @@
 #include "control/election/etcd_trust.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/orders.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::admin {
 
@@ -58,9 +59,10 @@ Status show_control_token(state::Cluster& cluster) {
 }
 
 Status make_replica_token(state::Cluster& cluster, const std::string& name, const std::string& tenant_id,
-                          const std::string& branch_name) {
+                          const std::string& chosen_branch) {
   HELIUM_TRY(state::check_name("replica", name));
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
+  const std::string branch_name = control::branch_name_or_default(*tenant, chosen_branch);
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, branch_name));
   std::string token;
   {

@@ -211,6 +211,9 @@ Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, c
 
 Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
                     const std::string& backup_name, state::Instant now) {
+  HELIUM_TRY(check_not_deleted(tenant));
+  if (const state::TimelineConfig& replaced = *tenant.find_timeline(target); !replaced.branch.is_listed())
+    return refuse_branch(replaced, "is a snapshot or is deleted, so its data cannot be replaced");
   HELIUM_TRY(add_timeline(tenant, operation, spec, "br"));
   state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
   HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
@@ -357,6 +360,15 @@ Status plan_expiry_task(state::TenantConfig& tenant, Operation& operation, const
     lock_project(operation, "tenant_detach");
   operation.steps = {{StepKind::kRemoveEndpoints, task.timeline}, {StepKind::kPurge, task.timeline}};
   return {};
+}
+
+std::string branch_name_or_default(const state::TenantConfig& tenant, const std::string& name) {
+  return name.empty() && !tenant.timelines.empty() ? default_branch(tenant).branch_name : name;
+}
+
+Status check_not_deleted(const state::TenantConfig& tenant) {
+  if (!tenant.project.deleted) return {};
+  return fail(kNotAllowed, "the project is deleted", "Run 'helium project recover' first.");
 }
 
 }  // namespace helium::control

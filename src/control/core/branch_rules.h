@@ -87,4 +87,10 @@ const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const
 Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,
                             std::string_view prefix, const std::string& branch_id, const std::string& request_id);
 
+// Returns `name`, or if that is empty the name of the default branch.
+std::string branch_name_or_default(const state::TenantConfig& tenant, const std::string& name);
+
+// Returns kNotAllowed for a deleted project.
+Status check_not_deleted(const state::TenantConfig& tenant);
+
 }  // namespace helium::control

@@ -317,3 +317,25 @@ def test_values_and_statuses_are_available_as_json(api):
     assert result("console")["url"].startswith("http") and result("sso", "show")["mappings"] == []
     assert [(each["name"], each["status"]) for each in result("proxy", "status")] == [("proxy", "running")]
     assert {"severity": "ok", "message": "authentication is on"} in result("doctor")
+
+
+def test_the_operators_commands_follow_the_rules_of_the_api(api, remote):
+    project = api.project().project_id
+
+    def helium(*command):
+        return api.cluster.helium(*command, "--project", project[:8])
+
+    def refused(*command):
+        return api.cluster.expect_error(*command, "--project", project)
+
+    helium("branch", "rename", "main", "trunk")
+    helium("branch", "create", "main", "--no-endpoint", "--expires", "in 1 day")
+    helium("endpoint", "create", "live")
+    assert {each["branch_name"] for each in json.loads(helium("endpoint", "list", "--json"))} == {"trunk"}
+    assert "Ancestor timeline: 'trunk'" in helium("timeline", "branch", "--branch-name", "child")
+    helium("branch", "rename", "main", "live")
+    assert "both an expiring branch and an endpoint" in refused("connection-string", "live")
+    snapshot = json.loads(helium("snapshot", "create", "before", "--json"))["id"]
+    assert "cannot be replaced" in refused("timeline", "restore", snapshot, "--from", "child")
+    api("DELETE", f"/projects/{project}")
+    assert "project is deleted" in refused("timeline", "create", "--branch-name", "late")

@@ -92,7 +92,7 @@ Status show_password(const state::Cluster& cluster) {
 
 void add_auth_commands(CommandLine& line) {
   static bool no_pgpass = false;
-  static std::string replica, tenant_id, branch = "main";
+  static std::string replica, tenant_id, branch;
   const AdminAction token{[](const ApiClient& api) {
     return replica.empty() ? HELIUM_CALL(api, show_control_token)
                            : HELIUM_CALL(api, make_replica_token, replica, tenant_id, branch);
@@ -117,7 +117,8 @@ void add_auth_commands(CommandLine& line) {
       .json_value("token")
       .nonempty("--replica", replica,
                 "Create a token with this name, with which a plain PostgreSQL standby or pg_receivewal can read WAL.")
-      .option("--branch-name", branch, "Name of the branch whose WAL the replica may read.", kShowsDefault)
+      .option("--branch-name", branch,
+              "Name of the branch whose WAL the replica may read. Default: the default branch.", kNotEmpty)
       .needs("--replica")
       .project(tenant_id)
       .needs("--replica");

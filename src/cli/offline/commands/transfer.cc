@@ -24,6 +24,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/replica.h"
 #include "node/endpoints/launcher.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::cli {
 namespace {
@@ -44,7 +45,7 @@ struct ImportOptions {
 
 struct ExportOptions {
   std::string tenant_id;
-  std::string branch_name = "main";
+  std::string branch_name;  // Empty for the default branch.
   clients::PointInTime moment;
   std::string to;
 };
@@ -141,7 +142,8 @@ Status export_timeline(const ExportOptions& options) {
   HELIUM_TRY(check_is_leader(cluster, "timeline export"));
   const state::ClusterConfig& config = cluster.config;
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch,
+                clients::find_branch(*tenant, control::branch_name_or_default(*tenant, options.branch_name)));
   HELIUM_ASSIGN(const clients::LeasedPoint point,
                 clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
   const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
@@ -186,7 +188,7 @@ void add_transfer_commands(CommandLine& line) {
   add_command(group, "export", "Export a branch as a data directory for plain PostgreSQL.",
               [] { return export_timeline(out); })
       .nonempty("--to", out.to, "Directory to write to. It must be empty or not exist yet.", kRequired)
-      .nonempty("--branch-name,--branch", out.branch_name, "Name of the branch to export.", kShowsDefault)
+      .nonempty("--branch-name,--branch", out.branch_name, "Name of the branch to export. Default: the default branch.")
       .point_in_time(out.moment)
       .project(out.tenant_id);
 }
