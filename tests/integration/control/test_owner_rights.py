@@ -98,6 +98,8 @@ def test_the_owner_creates_and_uses_the_allowed_extensions(dev):
         # The restrictions of a script end with it.
         session.execute("CREATE FUNCTION mine() RETURNS text LANGUAGE sql RETURN set_config('my.x', '1', false);"
                         "SELECT mine()")
+    if dev.sql("SELECT count(*) FROM pg_extension WHERE extname = 'earthdistance' AND extversion = '1.1'"):
+        dev.sql("DROP INDEX place_ll_to_earth_idx")  # Stock PostgreSQL cannot restore it either, because it needs the search_path.
     dev.sql("CREATE DATABASE restored")
     run_tool(dev, "pg_restore", "--exit-on-error", database="restored", input=run_tool(dev, "pg_dump", "-Fc"))
     dev.sql("DROP EXTENSION pg_stat_statements; CREATE EXTENSION pg_stat_statements VERSION '1.6';"
