@@ -37,7 +37,6 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr Timeout kFastStopTimeout = std::chrono::seconds(30);
-constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 
 // Checks that init may use the cluster directory. It must be absent, empty, or hold only leftovers of an interrupted
 // init.
@@ -367,13 +366,15 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(cluster.load());
   const std::vector<state::Endpoint> endpoints = control::local_endpoints(cluster);
   const std::vector<state::Endpoint> running = control::running_among(cluster, endpoints);
-  Status computes = control::stop_computes(cluster, endpoints, mode,
-                                           mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
+  Status computes =
+      control::stop_computes(cluster, endpoints, mode,
+                             mode == node::StopMode::kFast ? kFastStopTimeout : control::kEndpointImmediateStopTimeout);
   if (!computes && mode == node::StopMode::kFast) {
     // A fast stop can fail if no majority of safekeepers is running, because the compute then cannot commit its
     // shutdown checkpoint. Stopping without that checkpoint is safe, so report the error and retry in immediate mode.
     print_line("{}", computes.error().full_text());
-    computes = control::stop_computes(cluster, endpoints, node::StopMode::kImmediate, kImmediateStopTimeout);
+    computes =
+        control::stop_computes(cluster, endpoints, node::StopMode::kImmediate, control::kEndpointImmediateStopTimeout);
   }
   HELIUM_TRY(std::move(computes));
   // Signal all daemons together, but signal and wait for the broker last.

@@ -34,6 +34,9 @@ AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& en
 
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
 void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
+// A sandbox is killed after 6 s. Its processes then need time to exit, because their processor limit still applies.
+inline constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(30);
+
 // Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
 // quorum. For a fast stop, the timeout counts from the last progress that the agent reports. If a node does not
 // respond, the assignment ends instead.

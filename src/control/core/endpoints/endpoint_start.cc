@@ -38,8 +38,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr Timeout kEndpointFastStopTimeout = std::chrono::seconds(60);
-// A sandbox is killed after 6 s. Its processes then need time to exit, because their processor limit still applies.
-constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(30);
+
 constexpr Timeout kFencedExitTimeout = std::chrono::seconds(10);
 
 std::string launch_lock_name(const Endpoint& endpoint) { return "the launch of endpoint " + endpoint.name; }

@@ -26,8 +26,7 @@
 namespace helium::jobs {
 namespace {
 
-constexpr Timeout kComputeLockTimeout = std::chrono::seconds(25), kComputeStopTimeout = std::chrono::seconds(10),
-                  kComputeCatalogTimeout = std::chrono::seconds(30);
+constexpr Timeout kComputeLockTimeout = std::chrono::seconds(25), kComputeCatalogTimeout = std::chrono::seconds(30);
 
 // A job holds this NamedLock from before its compute's endpoint is stored until it has tried to remove it.
 std::string owner_lock_name(const state::Endpoint& endpoint) { return "the job of " + endpoint.name; }
@@ -37,7 +36,8 @@ Status stop_and_destroy(state::Cluster& cluster, const state::Endpoint& endpoint
   if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}'", endpoint.name));
   if (!control::find_endpoint(cluster, endpoint.name)) return {};
   if (control::find_compute(cluster, endpoint))
-    HELIUM_TRY(control::stop_computes(cluster, {endpoint}, node::StopMode::kImmediate, kComputeStopTimeout));
+    HELIUM_TRY(control::stop_computes(cluster, {endpoint}, node::StopMode::kImmediate,
+                                      control::kEndpointImmediateStopTimeout));
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   return control::destroy_endpoint(cluster, endpoint);
 }
