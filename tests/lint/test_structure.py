@@ -97,7 +97,7 @@ def test_only_the_known_files_depend_on_the_network():
     placement = """control/admin/storage_daemons control/clients/placement/choice control/clients/storage_api control/clients/timelines
         control/controller/node_overview control/controller/observation"""
     restore = "control/restore/cluster_restore control/restore/restored_config"
-    output = "control/admin/endpoint control/admin/nodes"
+    upgrades_and_output = "control/admin/endpoint control/admin/nodes"
     found = {posixpath.splitext(path)[0].removeprefix("src/") for path, text in cpp_files().items()
              if not is_test_code(path) and re.search(r"\b(has_network|is_placement_manual)\(", text)}
-    assert found == set(f"{transport} {placement} {restore} {output}".split())
+    assert found == set(f"{transport} {placement} {restore} {upgrades_and_output}".split())

@@ -26,7 +26,7 @@ Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarge
   if (names_endpoint && same_name && same_name->branch.expires_at != 0 && same_name->id != named->timeline)
     return fail(ErrorCode::kInvalid,
                 fmt::format("'{}' is both an expiring branch and an endpoint of another branch", target.name),
-                "Choose the project with --project, or rename the branch with 'helium branch rename'.");
+                "Pass the project and the branch of the endpoint instead, or run 'helium branch rename'.");
   if (!same_name) {
     if (names_endpoint) return named;
     const auto& all = cluster.config.tenants;

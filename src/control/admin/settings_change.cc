@@ -156,6 +156,12 @@ void print_settings_change(state::Cluster& cluster, const Assignments& assignmen
 Status change_settings(state::Cluster& cluster, const std::vector<std::string>& words) {
   HELIUM_ASSIGN(const Assignments assignments, parse_assignments(words));
   for (const auto& [setting, value] : assignments) {
+    // Connection strings would name the new address at once, and only a local command can restart and roll back.
+    if (setting->effect == Effect::kApiRestart || setting->effect == Effect::kProxyRestart)
+      return fail(
+          ErrorCode::kInvalid,
+          fmt::format("changing '{}' restarts the API or the proxy, so it works only on the server", setting->name),
+          "Run the command there.");
     state::ClusterConfig trial;
     if (setting->set(trial, value) && setting->get(trial).starts_with('/') && !value.starts_with('/'))
       return fail(ErrorCode::kInvalid, fmt::format("'{}' needs an absolute path on the server", setting->name));

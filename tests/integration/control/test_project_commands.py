@@ -101,7 +101,8 @@ def test_the_operators_commands_work_remotely_only_with_a_key_for_them(api, remo
     assert operator.json("config", "get")["endpoints-max"] == api.cluster.helium("config", "get", "endpoints-max").strip() == "1999"
     operator("config", "set", "endpoints-max", before)
     assert "work_mme" in operator.error("config", "set", "postgres.work_mme", "1MB")
-    assert "absolute path" in operator.error("config", "set", "tls-cert", "cert.pem")
+    assert "absolute path" in operator.error("config", "set", "pg-distrib-dir", "builds")
+    assert "only on the server" in operator.error("config", "set", "domain", "example.org")
     assert "--server-commands" in remote.error("config", "get")
     assert "did you mean 'shop'" in operator.error("timeline", "list", "--project", "shpo")
     use("derived", key("POST", "/api_keys", {"key_name": "derived", "runs_server_commands": True})["key"])
