@@ -19,16 +19,18 @@ namespace {
 // Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
 Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
   const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
-  const state::TimelineConfig* const same_name = tenant ? (*tenant)->find_branch(target.name) : nullptr;
-  const Result<state::Endpoint> named = control::load_endpoint(cluster, target.name);
-  const bool names_endpoint = named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id));
+  const state::TimelineConfig* const named_branch = tenant ? (*tenant)->find_branch(target.name) : nullptr;
+  const Result<state::Endpoint> named_endpoint = control::load_endpoint(cluster, target.name);
+  const bool is_endpoint_in_scope =
+      named_endpoint && (target.tenant_id.empty() || (tenant && named_endpoint->tenant == (*tenant)->id));
   // A restricted key can create an expiring branch of any name, and must not get the superuser's session that way.
-  if (names_endpoint && same_name && same_name->branch.expires_at != 0 && same_name->id != named->timeline)
+  if (is_endpoint_in_scope && named_branch && named_branch->branch.expires_at != 0 &&
+      named_branch->id != named_endpoint->timeline)
     return fail(ErrorCode::kInvalid,
                 fmt::format("'{}' is both an expiring branch and an endpoint of another branch", target.name),
                 "Pass the project and the branch of the endpoint instead, or run 'helium branch rename'.");
-  if (!same_name) {
-    if (names_endpoint) return named;
+  if (!named_branch) {
+    if (is_endpoint_in_scope) return named_endpoint;
     const auto& all = cluster.config.tenants;
     const auto other = std::ranges::find_if(
         all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });

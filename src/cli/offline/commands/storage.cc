@@ -135,28 +135,26 @@ Command add_daemon_stop(const Command& group, const std::string& description, co
 }
 
 Command add_daemon_status(const Command& group, const std::string& description, const SelectDaemons& select) {
-  return add_command(group, "status", description,
-                     [select](state::Cluster& cluster) -> Status {
-                       HELIUM_ASSIGN(const Daemons daemons, select(cluster));
-                       Status first_error;
-                       json list = json::array();
-                       for (const node::Daemon& daemon : daemons) {
-                         const Result<std::string> text =
-                             capture_result([&] { return node::print_daemon_status(daemon); });
-                         if (!text) keep_first_error(first_error, fail(text.error()));
-                         if (text && !api_options().as_json) print_line("{}", *text);
-                         const std::optional<pid_t> pid = node::find_daemon(daemon);
-                         list.push_back({{"name", daemon.name},
-                                         {"address", daemon.address()},
-                                         {"pid", pid ? json(*pid) : json()},
-                                         {"status", text  ? "running"
-                                                    : pid ? "silent"
-                                                          : "stopped"}});
-                       }
-                       if (api_options().as_json) HELIUM_TRY(state::print_json(list));
-                       return first_error;
-                     })
-      .json_flag(api_options().as_json);
+  const auto show = [select](state::Cluster& cluster) -> Status {
+    HELIUM_ASSIGN(const Daemons daemons, select(cluster));
+    Status first_error;
+    json list = json::array();
+    for (const node::Daemon& daemon : daemons) {
+      const Result<std::string> text = capture_result([&] { return node::print_daemon_status(daemon); });
+      if (!text) keep_first_error(first_error, fail(text.error()));
+      if (text && !api_options().as_json) print_line("{}", *text);
+      const std::optional<pid_t> pid = node::find_daemon(daemon);
+      list.push_back({{"name", daemon.name},
+                      {"address", daemon.address()},
+                      {"pid", pid ? json(*pid) : json()},
+                      {"status", text  ? "running"
+                                 : pid ? "silent"
+                                       : "stopped"}});
+    }
+    if (api_options().as_json) HELIUM_TRY(state::print_json(list));
+    return first_error;
+  };
+  return add_command(group, "status", description, show).json_flag(api_options().as_json);
 }
 
 void add_storage_commands(CommandLine& line) {
