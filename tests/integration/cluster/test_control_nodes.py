@@ -25,7 +25,7 @@ ETH_P_ALL = 3
 def cluster(one_machine):
     """Three control nodes. The project `cluster.main` is older than etcd."""
     cluster = one_machine
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "tenant no longer belongs to this pageserver")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.main = cluster.api.project()
     cluster.main.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.enable()

@@ -156,7 +156,6 @@ def test_one_machine_spreads_over_three_zones_and_survives_the_loss_of_one(one_m
 def test_a_tenant_fails_over_and_does_not_move_back(one_machine, fault):
     cluster = one_machine
     enable(cluster)
-    cluster.expect_log("tenant no longer belongs to this pageserver")
     grow(cluster, "b", "c")
     branch, failed = project_on(cluster, "b"), cluster.hosts["b"]
     branch.sql("CREATE TABLE cold AS SELECT generate_series(1, 50000) AS x")

@@ -57,7 +57,7 @@ def wait_for_commits(branch):
 @pytest.mark.long
 def test_a_rolling_restart_of_all_storage_and_control_nodes_fails_no_query(one_machine):
     cluster = one_machine
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "tenant no longer belongs to this pageserver")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.api.project()
     main.sql("SELECT 1")
     cluster.enable()
@@ -77,7 +77,7 @@ def test_a_rolling_restart_of_all_storage_and_control_nodes_fails_no_query(one_m
 
 def test_storage_nodes_stop_in_turn_and_return_without_their_disk(one_machine):
     cluster = one_machine
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "tenant no longer belongs to this pageserver")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     a, helium = cluster.host, virtual_hosts.PROGRAMS / "helium"
     main = cluster.api.project()
     main.sql("CREATE TABLE t AS SELECT 1 AS x")

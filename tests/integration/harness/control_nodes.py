@@ -12,7 +12,7 @@ ROLES = "control,safekeeper,pageserver"
 
 def start_first_node(cluster, *options):
     """Creates the project `cluster.main` with a table t, and makes host a the first node."""
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "tenant no longer belongs to this pageserver")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.main = cluster.api.project()
     cluster.main.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.helium("cluster", "enable", "--address", "a", *options)

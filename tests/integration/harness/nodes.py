@@ -22,6 +22,8 @@ class NodeCluster(Cluster):
         self.network, self.s3_server, self.hosts = network, s3_server, network.hosts
         self.dir = self.repo = network.dir  # the logs of all hosts are below it
         self.expected_log, self.init_options = [], list(init_options)
+        # Joins, drains and migrations move projects. The old pageserver logs this if it uploads before it is told to drop the project.
+        self.expect_log("tenant no longer belongs to this pageserver, stopping")
         self.host = self.add_host("a")
         everywhere = "::" if network.ipv6 else "0.0.0.0"
         self.helium("init", "--no-pgpass", "--object-store", f"s3://{s3_server.bucket}/cluster", "--s3-endpoint", s3_server.endpoint,
