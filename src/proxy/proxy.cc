@@ -250,6 +250,7 @@ Status run_proxy(const ProxyOptions& options) {
     HELIUM_ASSIGN(listeners.cancel_keys, shared.directory.listen_for_cancel_keys());
   }
   HELIUM_TRY(become_proxy_user());
+  log::limit_waits_for_disk();
   PeriodicTask reloading;
   if (reloader) {
     reloading = PeriodicTask(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval,

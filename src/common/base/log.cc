@@ -12,6 +12,9 @@
 
 #include "common/base/log_file.h"
 #include "common/base/threads/mutex.h"
+#include <deque>
+#include <thread>
+#include <csignal>
 
 namespace helium::log {
 namespace {
@@ -82,6 +85,50 @@ void rotate_log_if_needed(size_t written) {
   rotate_own_log(path);
 }
 
+void write_line(const std::string& line) {
+  logger().log(spdlog::level::err, spdlog::string_view_t(line));
+  rotate_log_if_needed(line.size() + 1);
+}
+
+class LogWriter {
+ public:
+  // Normally the line is in the file afterwards, so that a crash cannot lose it.
+  void write(std::string line) {
+    constexpr size_t kPendingLinesMax = 10'000;
+    MutexLock lock(mutex_);
+    if (pending_.size() >= kPendingLinesMax) return;
+    pending_.push_back(std::move(line));
+    const uint64_t number = written_ + pending_.size();
+    added_.notify_one();
+    if (!is_stalled_ &&
+        !removed_.wait_for(lock, std::chrono::milliseconds(500), [&]() REQUIRES(mutex_) { return written_ >= number; }))
+      is_stalled_ = true;
+  }
+
+  [[noreturn]] void run() {
+    MutexLock lock(mutex_);
+    while (true) {
+      while (pending_.empty()) added_.wait(lock);
+      const std::string line = std::move(pending_.front());
+      lock.unlock();
+      write_line(line);
+      lock.lock();
+      pending_.pop_front();
+      ++written_;
+      is_stalled_ &= !pending_.empty();
+      removed_.notify_all();
+    }
+  }
+
+ private:
+  Mutex mutex_;
+  CondVar added_, removed_;
+  std::deque<std::string> pending_ GUARDED_BY(mutex_);
+  uint64_t written_ GUARDED_BY(mutex_) = 0;
+  bool is_stalled_ GUARDED_BY(mutex_) = false;
+};
+std::atomic<LogWriter*> log_writer = nullptr;
+
 constexpr std::string_view kNames[] = {"DEBUG", "INFO", "WARN", "ERROR"};
 
 }  // namespace
@@ -93,6 +140,16 @@ Field::Field(std::string_view name, bool value) : name(name), text(value ? "true
 Field::Field(std::string_view name, Lsn value) : name(name), text(to_string(value)), quoted(true) {}
 Field::Field(std::string_view name, const Error& value) : name(name), text(value.full_text()), quoted(true) {}
 Field::~Field() = default;
+
+void limit_waits_for_disk() {
+  auto* const writer = new LogWriter;
+  sigset_t all, before;
+  sigfillset(&all);
+  ::pthread_sigmask(SIG_SETMASK, &all, &before);  // The thread must not receive the process's signals.
+  std::thread(&LogWriter::run, writer).detach();
+  ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  log_writer = writer;
+}
 
 void set_level(Level min_level) { logger().set_level(to_spdlog(min_level)); }
 
@@ -117,8 +174,8 @@ void write(Level level, std::string_view message, std::initializer_list<Field> f
     }
   }
   line.push_back('}');
-  logger().log(to_spdlog(level), spdlog::string_view_t(line));
-  rotate_log_if_needed(line.size() + 1);
+  if (LogWriter* const writer = log_writer.load()) return writer->write(std::move(line));
+  write_line(line);
 }
 
 }  // namespace helium::log

@@ -42,6 +42,11 @@ struct Field {
 
 // Sets the lowest level that is logged. The initial level is kInfo, unless HELIUM_LOG=debug|info|warn|error is set.
 void set_level(Level min_level);
+
+// From now on, a thread of its own writes the log, and a caller waits for at most half a second. A disk that hangs then
+// cannot keep the process from ending a lease or a fenced PostgreSQL. Call it once, after any change of the user. A
+// child must not log between fork() and exec().
+void limit_waits_for_disk();
 void write(Level level, std::string_view message, std::initializer_list<Field> fields = {});
 
 inline void debug(std::string_view message, std::initializer_list<Field> fields = {}) {

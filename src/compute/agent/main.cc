@@ -269,6 +269,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_TRY(check_can_serve(spec, takes_over, library));
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
+  log::limit_waits_for_disk();
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
   const Heartbeat heartbeat(compute);
   SuspendController suspend_controller(compute, size.spec_digest);

@@ -274,6 +274,7 @@ Status serve_cluster(control::Engine& engine) {
 
 Error run_daemon() {
   output_to_log = true;
+  log::limit_waits_for_disk();
   http::keep_connections_open();
   state::Cluster::ignores_invalid_edits = true;
   state::Cluster::on_change = control::write_derived_files;

@@ -113,7 +113,7 @@ Result<etcd::Epoch> acquire_lease(state::NodeId node) {
   self.lease = own.lease;
   const auto watch_lease = [&self] {
     for (; ElectionClock::now() < self.lease_end.load(); std::this_thread::sleep_for(50ms)) {
-      if (has_disk_timed_out()) std::_Exit(0);  // A log message could hang on that disk.
+      if (has_disk_timed_out()) stop_leading("it cannot write to its disk");
     }
     stop_leading("it could not renew its lease");
   };

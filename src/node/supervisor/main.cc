@@ -8,6 +8,7 @@
 #include "common/base/daemon.h"
 #include "node/relay/relay_daemon.h"
 #include "node/supervisor/agent.h"
+#include "common/base/log.h"
 
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";
@@ -22,6 +23,7 @@ int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::raise_descriptor_limit();
   ::umask(0077);
+  helium::log::limit_waits_for_disk();
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
   const helium::Error error = is_relay ? helium::relay::run_relay() : helium::supervisor::run_agent();
   std::fprintf(stderr, "helium_node: %s\n", error.full_text().c_str());
