@@ -23,7 +23,7 @@
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/files/version_cache.h"
-#include "pageserver/recovery/backup_check.h"
+#include "pageserver/recovery/check_command.h"
 #include "pageserver/server/api.h"
 #include "pageserver/tenant/imports.h"
 #include "pageserver/server/page_service_server.h"
@@ -35,6 +35,7 @@
 #include "common/object_store/shared_store.h"
 #include "common/base/text/program_options.h"
 #include "common/base/output.h"
+#include "common/object_store/read_only_store.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -56,7 +57,8 @@ struct Arguments {
   StoreLocation object_store;
   std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
   uint64_t disk_reserve_bytes = 0;
-  std::string fsck_tenant, backup_tenant;
+  std::string fsck_tenant;
+  CheckArguments check;
   ClusterIdentity cluster;
   uint64_t marker_node = 0;
   std::string credentials;
@@ -67,25 +69,10 @@ int print_error(const Error& error) {
   return 1;
 }
 
-Result<std::shared_ptr<ObjectStore>> open_store_for_reading(const StoreLocation& location) {
-  // Do not use open_store() for a directory-backed store, because it would create a missing directory.
-  if (location.is_directory()) return open_unavailable_shared_directory(location.text);
-  return open_store(location);
-}
-
-// Prints up to where each timeline of a tenant could be recovered from the object store.
-Result<int> run_backup_check(const Arguments& arguments) {
-  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.backup_tenant));
-  HELIUM_ASSIGN(const auto store, open_store_for_reading(arguments.object_store));
-  HELIUM_ASSIGN(const auto checks, check_backup(store, tenant));
-  helium::print_to(stdout, "{}\n", format_backup_checks(checks));
-  return std::ranges::all_of(checks, [](const auto& each) { return each.second.problems.empty(); }) ? 0 : 1;
-}
-
 // Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
-  HELIUM_ASSIGN(const auto store, open_store_for_reading(arguments.object_store));
+  HELIUM_ASSIGN(const auto store, open_read_only_store(arguments.object_store));
   auto last_printed = Clock::now();
   const auto progress = [&](const layer::FsckReport& partial_report) {
     if (Clock::now() - last_printed < std::chrono::seconds(1)) return;
@@ -274,9 +261,18 @@ int main(int argc, char** argv) {
                  "compression. 0 means no limit")
       .show_default();
   app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit").needs(store);
-  app.add_option("--check-backup", arguments.backup_tenant,
+  app.add_option("--check-backup", arguments.check.tenant,
                  "Print as JSON up to where this tenant's timelines can be recovered from the object store, and exit")
       .needs(store);
+  app.add_option("--check-depth", arguments.check.depth,
+                 "What --check-backup verifies: the layers' 'sizes', their 'content', or also the 'history' of WAL")
+      .show_default();
+  app.add_option("--check-rate-mb", arguments.check.mb_per_second,
+                 "Megabytes per second that --check-backup reads. 0 means no limit")
+      .in_range(0, 1'000'000);
+  app.add_option("--check-copy-to", arguments.check.copy_dir,
+                 "Directory in which --check-backup saves the objects that it reads");
+  app.add_flag("--check-drops-root", arguments.check.drops_root, "Run --check-backup as the storage user");
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id,
                  "Id of the cluster. Connections from processes of other "
@@ -288,7 +284,8 @@ int main(int argc, char** argv) {
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)
     return print_error(adopted.error());
-  const auto exit_code = !arguments.backup_tenant.empty() ? run_backup_check(arguments)
+  const auto exit_code = !arguments.check.tenant.empty()
+                             ? run_backup_check(arguments.check, arguments.object_store, arguments.disk_reserve_bytes)
                          : !arguments.fsck_tenant.empty() ? run_fsck(arguments)
                                                           : run(arguments);
   return exit_code ? *exit_code : print_error(exit_code.error());

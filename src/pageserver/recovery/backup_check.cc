@@ -10,6 +10,9 @@
 #include "pageserver/format.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/read/values.h"
+#include "pageserver/layer/remote/fsck.h"
+#include "common/object_store/segment_verifier.h"
+#include "pageserver/tenant/tenant_config.h"
 
 namespace helium::pageserver {
 namespace {
@@ -17,35 +20,120 @@ namespace {
 // A running pageserver replaces indexes and layers, so a timeline with missing objects is checked this often.
 constexpr int kIndexCheckAttempts = 5;
 
-bool is_backup_damage(const Error& error) {
-  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated ||
-         error.code == ErrorCode::kUnsupportedVersion || error.code == ErrorCode::kNotFound;
-}
-
-// Adds a damage to the check's problems, and passes any other error on.
-Status note_damage(const Status& status, BackupCheck& check) {
-  if (status || !is_backup_damage(status.error())) return status;
-  check.problems.push_back(status.error().full_text());
+// Adds a damage to the check, and passes any other error on.
+template <typename T>
+Status note_damage(const Result<T>& result, const std::string& key, BackupCheck& check, bool blocks_restore = true) {
+  if (result) return {};
+  if (!layer::is_data_error(result.error())) return fail(result.error());
+  check.damage.push_back({key, result.error().full_text(), blocks_restore});
   return {};
 }
 
-// Returns the timeline's current index, and lists the layers that it lacks in `check`.
+Status check_layer(const layer::RemoteTenant& remote, const TimelineId& id, const layer::RemoteObjects& objects,
+                   const layer::LayerDesc& desc, CheckDepth depth) {
+  if (depth != CheckDepth::kSizes) return layer::verify_layer_object(remote, id, desc);
+  const auto object = objects.layers.find(layer_name(desc));
+  if (object != objects.layers.end() && object->second == desc.file_size) return {};
+  return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' {}", remote.layer_prefix(id), layer_name(desc),
+                                               object == objects.layers.end() ? "is missing" : "has the wrong size"));
+}
+
+// Returns the timeline's current index, and lists its missing and damaged layers in `check`. A layer counts only if the
+// newest index still references it after the failed read.
 Result<layer::TimelineIndex> check_index_and_layers(const layer::RemoteTenant& remote, const TimelineId& id,
-                                                    layer::RemoteObjects objects, BackupCheck& check) {
+                                                    layer::RemoteObjects objects, CheckDepth depth,
+                                                    BackupCheck& check) {
+  std::map<std::string, Status> results;  // By key.
   for (int attempt = 1;; ++attempt) {
-    check.problems.clear();
     Result<layer::TimelineIndex> index = remote.get_index(id, objects.newest());
+    bool has_new_failure = !index;
+    check.damage.clear();
     for (const layer::LayerDesc& desc : index ? index->layout.layers() : std::vector<layer::LayerDesc>()) {
-      const auto object = objects.layers.find(layer_name(desc));
-      if (object != objects.layers.end() && object->second == desc.file_size) continue;
-      check.problems.push_back(fmt::format("object '{}{}' {}", remote.layer_prefix(id), layer_name(desc),
-                                           object == objects.layers.end() ? "is missing" : "has the wrong size"));
+      const auto [result, is_new] = results.try_emplace(remote.layer_prefix(id) + layer_name(desc));
+      if (!is_new) {
+        HELIUM_TRY(note_damage(result->second, result->first, check));
+      } else if (result->second = check_layer(remote, id, objects, desc, depth); !result->second) {
+        if (!layer::is_data_error(result->second.error())) return fail(result->second.error());
+        has_new_failure = true;
+      }
     }
-    if ((index && check.problems.empty()) || attempt == kIndexCheckAttempts) return index;
+    if (!has_new_failure) return index;
+    if (attempt == kIndexCheckAttempts) {
+      // A scrub may be slower than compaction. It leaves the newest layers to its next run.
+      if (!index || !check.damage.empty() || depth == CheckDepth::kHistory) return index;
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("the layers of timeline {} are replaced faster than they can be read", id), "Try again.");
+    }
     HELIUM_ASSIGN(auto listing, remote.list(id));
-    if (listing[id].newest() == objects.newest()) return index;
     objects = std::move(listing[id]);
   }
+}
+
+// Returns kNotFound or kCorrupt for a damaged segment. If the damaged record begins in an earlier segment, any of its
+// segments may be the cause, and `first_suspect` becomes the first of them.
+Status check_stored_segment(ObjectStore& store, const std::string& key, uint64_t segno, SegmentVerifier& verifier,
+                            uint64_t& first_suspect) {
+  HELIUM_ASSIGN(const Bytes segment, store.get(key));
+  if (segment.size() != pg::kWalSegmentSize) return fail(ErrorCode::kCorrupt, "the WAL segment has the wrong size");
+  const Status verified = verifier.check(segno, segment);
+  if (!verified) first_suspect = pg::wal_segment_number(verifier.verified_lsn());
+  return verified;
+}
+
+// Checks each retained segment and chunk, and continues after a damaged one.
+Status check_retained_wal(ObjectStore& store, const TenantTimelineId& id, const layer::TimelineIndex& index,
+                          BackupCheck& check) {
+  const WalDir dir(store, id);
+  HELIUM_ASSIGN(WalDir::Content content, dir.list());
+  content.segments.merge(content.damaged_segments);
+  uint64_t end_segno = content.segments.empty() ? 0 : *content.segments.rbegin() + 1;
+  for (const WalRange range : content.chunks) {
+    end_segno = std::max(end_segno, pg::wal_segment_number(range.start));
+    if (content.segments.contains(pg::wal_segment_number(range.start))) continue;
+    const Result<Bytes> object = store.get(dir.chunk_key(range));
+    if (!object && object.error().code == ErrorCode::kNotFound) continue;  // A larger object has replaced it.
+    Result<WalChunk> chunk = object ? decode_chunk(*object) : fail(object.error());
+    if (chunk && (chunk->id != id || chunk->range() != range))
+      chunk = fail(ErrorCode::kCorrupt, "the WAL chunk does not match its name");
+    HELIUM_TRY(note_damage(chunk, dir.chunk_key(range), check, range.end > index.disk_consistent_lsn));
+  }
+  const auto note_segments = [&](const Status& verified, uint64_t first, uint64_t end) -> Status {
+    for (uint64_t each = first; each < end; ++each)
+      HELIUM_TRY(note_damage(verified, dir.segment_key(each), check,
+                             pg::wal_segment_start(each + 1) > index.disk_consistent_lsn));
+    return {};
+  };
+  SegmentVerifier verifier(index.start_lsn);
+  for (uint64_t segno = pg::wal_segment_number(index.start_lsn); segno < end_segno; ++segno) {
+    uint64_t first_suspect = segno;
+    const Status verified = check_stored_segment(store, dir.segment_key(segno), segno, verifier, first_suspect);
+    if (verified) continue;
+    HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
+    if (const uint64_t first_retained = pg::wal_segment_number(horizon.lsn); segno < first_retained) {
+      segno = first_retained - 1;
+      continue;
+    }
+    HELIUM_TRY(note_segments(verified, first_suspect, segno + 1));
+  }
+  // The last segment's last record may end in a chunk. Damage of that chunk itself is reported above.
+  const std::optional<WalRange> next = find_chunk(content.chunks, pg::wal_segment_start(end_segno));
+  if (!next || !verifier.is_positioned_at(end_segno)) return {};
+  const Result<WalChunk> chunk = decode_chunk(store.get(dir.chunk_key(*next)).value_or(Bytes()));
+  if (!chunk || chunk->id != id || chunk->range() != *next) return {};
+  const Status verified = verifier.check(end_segno, chunk->wal);
+  return note_segments(verified, pg::wal_segment_number(verifier.verified_lsn()), end_segno);
+}
+
+// Checks the objects that belong to the whole tenant.
+Status check_claim_and_config(const layer::RemoteTenant& remote, BackupCheck& check) {
+  Result<layer::Claim> claim = remote.newest_claim();
+  if (claim && claim->generation == 0)
+    claim = fail(ErrorCode::kNotFound, fmt::format("the store has no object '{}…'", remote.claim_prefix()));
+  HELIUM_TRY(note_damage(claim, remote.claim_prefix(), check));
+  Result<Bytes> config = remote.get_config();
+  if (config && !apply_config_changes({}, as_text(*config)))
+    config = fail(ErrorCode::kCorrupt, "the settings of history retention cannot be decoded");
+  return note_damage(config, remote.config_prefix(), check, /*blocks_restore=*/false);
 }
 
 // Reads the stored WAL after end.lsn, and advances `end` record by record.
@@ -94,7 +182,7 @@ void apply_ancestors(const std::map<TimelineId, layer::TimelineIndex::Ancestor>&
       needed = std::min(needed, link->second.lsn);
       const auto ancestor = own.find(link->second.id);
       if (ancestor == own.end())
-        check.problems.push_back(fmt::format("ancestor timeline {} is missing", link->second.id));
+        check.damage.push_back({"", fmt::format("ancestor timeline {} is missing", link->second.id)});
       else if (ancestor->second.end.lsn < needed)
         check.end = ancestor->second.end;
     }
@@ -103,7 +191,7 @@ void apply_ancestors(const std::map<TimelineId, layer::TimelineIndex::Ancestor>&
 
 }  // namespace
 
-Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, const TenantId& tenant) {
+Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, const TenantId& tenant, CheckDepth depth) {
   const layer::RemoteTenant remote(store, tenant);
   HELIUM_ASSIGN(const auto listing, remote.list());
   BackupChecks checks;
@@ -112,21 +200,31 @@ Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, con
     if (objects.indexes.empty() || objects.is_deleted()) continue;
     BackupCheck& check = checks[id];
     check.end.timeline_id = id;
-    const Result<layer::TimelineIndex> index = check_index_and_layers(remote, id, objects, check);
+    const Result<layer::TimelineIndex> index = check_index_and_layers(remote, id, objects, depth, check);
     if (!index) {
-      HELIUM_TRY(note_damage(fail(index.error()), check));
+      HELIUM_TRY(note_damage(index, remote.index_key(id, objects.newest()), check));
       continue;
     }
-    check.has_intact_layers = check.problems.empty();
+    check.has_intact_layers = check.damage.empty();
     if (index->ancestor) ancestors[id] = *index->ancestor;
     check.end.lsn = index->disk_consistent_lsn;
     if (!index->samples.empty())
       check.end.last_commit_time = Timestamp(std::chrono::seconds(index->samples.back().time));
-    HELIUM_TRY(note_damage(check_wal_after_layers(*store, {tenant, id}, *index, check.end), check));
+    const std::string wal_key = WalDir(*store, {tenant, id}).prefix();
+    if (depth == CheckDepth::kHistory)
+      HELIUM_TRY(note_damage(check_retained_wal(*store, {tenant, id}, *index, check), wal_key, check));
+    const auto ends_wal = [&](const BackupDamage& each) {
+      return each.blocks_restore && each.key.starts_with(wal_key);
+    };
+    if (std::ranges::none_of(check.damage, ends_wal))
+      HELIUM_TRY(note_damage(check_wal_after_layers(*store, {tenant, id}, *index, check.end), wal_key, check));
   }
   if (checks.empty())
     return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), tenant));
   apply_ancestors(ancestors, checks);
+  BackupCheck shared;
+  if (depth != CheckDepth::kSizes) HELIUM_TRY(check_claim_and_config(remote, shared));
+  for (auto& [id, check] : checks) check.damage.insert(check.damage.end(), shared.damage.begin(), shared.damage.end());
   return checks;
 }
 
@@ -134,7 +232,13 @@ std::string format_backup_checks(const BackupChecks& checks) {
   nlohmann::json timelines = nlohmann::json::array();
   for (const auto& [id, check] : checks) {
     timelines.push_back(to_json(id, check.end));
-    timelines.back()["problems"] = check.problems;
+    timelines.back()["problems"] = timelines.back()["damage"] = nlohmann::json::array();
+    for (const BackupDamage& each : check.damage) {
+      if (each.blocks_restore) timelines.back()["problems"].push_back(each.problem);
+      if (!each.key.empty())
+        timelines.back()["damage"].push_back(
+            {{"key", each.key}, {"problem", each.problem}, {"blocks_restore", each.blocks_restore}});
+    }
     timelines.back()["has_intact_layers"] = check.has_intact_layers;
   }
   return nlohmann::json{{"timelines", timelines}}.dump(2, ' ', false, nlohmann::json::error_handler_t::replace);

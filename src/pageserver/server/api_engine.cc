@@ -269,6 +269,15 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
   return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
 }
 
+Result<json> repair_object(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const std::string key, string_field(body, "key"));
+  HELIUM_TRY(tenant->repair_object(id.timeline, key));
+  return json::object();
+}
+
 Status evict(Timeline& timeline) {
   HELIUM_TRY(timeline.checkpoint());
   HELIUM_TRY(timeline.store()->remote().upload());
@@ -321,6 +330,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("GET", "/timeline/:timeline_id/size", timeline_size);
   route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
   route("POST", "/timeline/:timeline_id/ingest_stored_wal", ingest_from_store);
+  route("POST", "/timeline/:timeline_id/repair", repair_object);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact);
   route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);

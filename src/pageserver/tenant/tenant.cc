@@ -496,6 +496,20 @@ Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   return config_ = after;
 }
 
+Status Tenant::repair_object(const TimelineId& id, const std::string& key) {
+  if (!stores_.remote()) return fail(ErrorCode::kInvalid, "this pageserver has no object store");
+  const std::shared_lock lock(tree_mutex_);  // It excludes deletions, and the release of the tenant.
+  HELIUM_TRY(check_active());
+  layer::RemoteTenant& remote = *stores_.remote();
+  if (key == remote.claim_prefix()) return remote.repair_claim(options_.owner);
+  if (key == remote.config_prefix()) {
+    HELIUM_ASSIGN(const TenantConfig current, config());
+    return remote.put_config(as_bytes(encode(current)));
+  }
+  HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
+  return timeline->store()->remote().repair(key);
+}
+
 Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline) {
   HELIUM_TRY(check_active());
   std::vector<TimelineEntry> entries;

@@ -118,6 +118,8 @@ class Tenant {
   Status upload();
   // Returns kExists if the object store lacks a timeline, or has lost a layer that is on the local disk.
   Status check_all_in_store() const;
+  // Repairs an object that the check of this timeline's backup has reported (recovery/backup_check.h), except for WAL.
+  Status repair_object(const TimelineId& id, const std::string& key);
   void stop();  // Flushes as much as the disk allows, and closes the tenant.
   // Stops a tenant that another pageserver owns, once `seconds` have passed since the first call. The delay lets its
   // computes switch over.

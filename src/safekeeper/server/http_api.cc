@@ -280,6 +280,15 @@ Result<json> upload_wal(Safekeeper& safekeeper, const http::Request& request) {
   return json{{"uploaded_lsn", to_string(uploaded_lsn)}};
 }
 
+Result<json> repair_wal(Safekeeper& safekeeper, const http::Request& request) {
+  HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
+  HELIUM_ASSIGN(const json body, wire::parse_json_object(request.body));
+  HELIUM_ASSIGN(const std::string key, wire::json_field<std::string>(body, "key"));
+  HELIUM_TRY(backup->repair(timeline, key));
+  return json::object();
+}
+
 Result<json> recovery_point(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
   // Report the current positions, and not those of up to a second ago.
@@ -352,6 +361,7 @@ void add_routes(http::Server& server, Safekeeper& safekeeper) {
   route("DELETE", "/v1/tenant/:tenant_id/timeline/:timeline_id", remove);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up", catch_up);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/upload_wal", upload_wal);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/repair", repair_wal);
   route("GET", "/v1/recovery_point", recovery_point);
   route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership", membership, auth::Action::kReadTimelineStatus);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/prepare", prepare);

@@ -148,44 +148,4 @@ Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
   return pg::wal_segment_start(next);
 }
 
-struct SegmentVerifier::State {
-  pg::WalStreamDecoder decoder;
-};
-
-SegmentVerifier::SegmentVerifier(Lsn timeline_start) : timeline_start_(timeline_start) {}
-SegmentVerifier::~SegmentVerifier() = default;
-
-bool SegmentVerifier::is_positioned_at(uint64_t segno) const {
-  return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno);
-}
-
-Status SegmentVerifier::check(uint64_t segno, ByteView segment) {
-  CHECK(segment.size() == pg::kWalSegmentSize);
-  const Lsn start = pg::wal_segment_start(segno);
-  if (!is_positioned_at(segno)) {
-    state_.reset();
-    Lsn first = timeline_start_;
-    if (pg::wal_segment_number(timeline_start_) != segno) {
-      const auto found = pg::find_first_record(segment, start);
-      if (!found && found.error().code == ErrorCode::kTruncated) return {};  // One long record fills the whole segment.
-      if (!found) return fail(found.error());
-      first = *found;
-    }
-    state_.reset(new State{pg::WalStreamDecoder(first)});
-    segment = segment.subspan(first - start);
-  }
-  state_->decoder.feed(segment);
-  while (true) {
-    const auto record = state_->decoder.next();
-    if (!record) {
-      Error error{ErrorCode::kCorrupt,
-                  fmt::format("WAL segment {} is damaged after {}: {}", pg::wal_segment_name(kArchivePgTimeline, segno),
-                              helium::to_string(state_->decoder.record_end_lsn()), record.error().message)};
-      state_.reset();
-      return fail(std::move(error));
-    }
-    if (!*record) return {};
-  }
-}
-
 }  // namespace helium::safekeeper

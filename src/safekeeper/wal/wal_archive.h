@@ -15,6 +15,7 @@
 #include "common/base/lsn.h"
 #include "common/base/result.h"
 #include "common/object_store/wal_dir.h"
+#include "common/object_store/segment_verifier.h"
 
 namespace helium::safekeeper {
 
@@ -66,24 +67,6 @@ class WalArchive {
 
   const std::shared_ptr<ObjectStore> store_;
   const WalDir wal_dir_;
-};
-
-// Validates the pages and records of segments before they are uploaded. Pass the segments in order. To check a record
-// that crosses into the first segment, pass the preceding segment to check() first. A new instance knows no earlier
-// segments.
-class SegmentVerifier {
- public:
-  explicit SegmentVerifier(Lsn timeline_start);
-  ~SegmentVerifier();
-  // Returns kCorrupt, with the position, if the segment is damaged.
-  Status check(uint64_t segno, ByteView segment);
-  // Returns true if the last segment that passed check() is the one before `segno`.
-  bool is_positioned_at(uint64_t segno) const;
-
- private:
-  const Lsn timeline_start_;
-  struct State;
-  std::unique_ptr<State> state_;
 };
 
 }  // namespace helium::safekeeper

@@ -9,6 +9,7 @@
 #include "common/pg/constants.h"
 #include "safekeeper/timeline/timeline_reader.h"
 #include "safekeeper/wal/offloader.h"
+#include "common/pg/wal/wal_segment.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -35,6 +36,50 @@ Result<Bytes> read_tail(Timeline& timeline, WalRange range) {
     HELIUM_TRY(TimelineReader(timeline).read(range.start, wal));
   HELIUM_TRY(check_records(wal, range.start, timeline.constants().start_lsn));
   return wal;
+}
+
+// Returns a finished segment from the local disk. The records that cross its ends are verified too, as far as the
+// adjacent segments exist.
+Result<Bytes> read_verified_segment(Timeline& timeline, uint64_t segno) {
+  const TimelineView view = timeline.view();
+  const Lsn start = pg::wal_segment_start(segno), end = pg::wal_segment_start(segno + 1);
+  if (end > view.commit_lsn || end <= view.start_lsn)
+    return fail(ErrorCode::kNotFound, "this safekeeper has not committed that segment");
+  Bytes segment(pg::kWalSegmentSize), adjacent(pg::kWalSegmentSize);
+  HELIUM_TRY(WalReader(timeline.environment().disk, timeline.dir()).read(start, segment));
+  TimelineReader reader(timeline);
+  uint64_t first = segno;  // It becomes the nearest earlier segment in which a record begins.
+  while (pg::wal_segment_start(first) > view.start_lsn && reader.read(pg::wal_segment_start(first - 1), adjacent)) {
+    if (pg::find_first_record(adjacent, pg::wal_segment_start(--first))) break;
+  }
+  SegmentVerifier verifier(view.start_lsn);
+  for (uint64_t each = first; verifier.verified_lsn() < end; ++each) {
+    const Lsn from = pg::wal_segment_start(each);
+    if (from >= view.commit_lsn) return fail(ErrorCode::kCorrupt, "the segment's last record does not end");
+    adjacent.resize(std::min<uint64_t>(pg::kWalSegmentSize, view.commit_lsn - from));
+    if (each != segno) HELIUM_TRY(reader.read(from, adjacent));
+    // Damage in an earlier segment must not prevent the repair of this one.
+    if (const Status verified = verifier.check(each, each == segno ? segment : adjacent); each >= segno)
+      HELIUM_TRY(verified);
+  }
+  return segment;
+}
+
+// Returns the right content of the timeline's segment or chunk with this key.
+Result<Bytes> rebuild_wal_object(Timeline& timeline, const std::string& key) {
+  const WalDir dir(*timeline.environment().store, timeline.id());
+  const std::string name = key.substr(key.rfind('/') + 1);
+  if (const auto segno = parse_segment_name(name); segno && dir.segment_key(*segno) == key) {
+    HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
+    if (*segno < pg::wal_segment_number(horizon.lsn)) return fail(ErrorCode::kLsnTooOld, "the segment has expired");
+    return read_verified_segment(timeline, *segno);
+  }
+  const TimelineView view = timeline.view();
+  const std::optional<WalRange> range = parse_chunk_name(name);
+  if (!range || dir.chunk_key(*range) != key || !WalRange{view.start_lsn, view.commit_lsn}.contains(*range))
+    return fail(ErrorCode::kNotFound, "the key names no WAL that this safekeeper has committed");
+  HELIUM_ASSIGN(Bytes wal, read_tail(timeline, *range));
+  return encode_chunk({timeline.id(), range->start, cut_history(view.committed_history, range->end), std::move(wal)});
 }
 
 }  // namespace
@@ -146,6 +191,20 @@ Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline) {
   entry.backoff = Age(0);
   entry.error.clear();
   return uploaded;
+}
+
+// Committed WAL never changes, so any member may replace an object. One that expires meanwhile is removed again by the
+// next expiry.
+Status WalBackup::repair(const std::shared_ptr<Timeline>& timeline, const std::string& key) {
+  const auto canceled = [] { return fail(ErrorCode::kCanceled, "the timeline is stopping"); };
+  MutexLock lock(mutex_);
+  if (timeline->stopping()) return canceled();
+  const std::shared_ptr<Mutex> upload_mutex = entry_of(timeline).upload_mutex;
+  lock.unlock();
+  const MutexLock upload_lock(*upload_mutex);
+  if (timeline->stopping()) return canceled();
+  HELIUM_ASSIGN(const Bytes content, rebuild_wal_object(*timeline, key));
+  return timeline->environment().store->put(key, content, PutMode::kReplace);
 }
 
 Result<Lsn> WalBackup::upload_to_store(Timeline& timeline, bool must_compare) {

@@ -66,6 +66,9 @@ class WalBackup {
   // Uploads the timeline's committed WAL now, and returns the LSN up to which the store has it. Passes on the errors of
   // the store and the disk.
   Result<Lsn> upload(const std::shared_ptr<Timeline>& timeline);
+  // Replaces the segment or chunk with this key by this safekeeper's committed WAL, after verifying that WAL. Returns
+  // kLsnTooOld or kNotFound if it lacks the WAL, kCorrupt if its copy is damaged too, and the store's errors.
+  Status repair(const std::shared_ptr<Timeline>& timeline, const std::string& key);
   // Uploads the committed WAL of all observed timelines, and records in the marker that the cluster is stopping. Gives
   // up and returns false if the store fails, or stalls for a few seconds.
   bool finish();

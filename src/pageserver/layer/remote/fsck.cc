@@ -6,22 +6,6 @@
 namespace helium::layer {
 namespace {
 
-bool is_data_error(const Error& error) {
-  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated ||
-         error.code == ErrorCode::kUnsupportedVersion || error.code == ErrorCode::kNotFound;
-}
-
-Status verify_object(const RemoteTenant& remote, const TimelineId& timeline, const LayerDesc& layer) {
-  const std::string prefix = remote.layer_prefix(timeline), key = prefix + layer_name(layer);
-  Result<Bytes> bytes = remote.store()->get(key);
-  if (!bytes)
-    return fail(bytes.error().code == ErrorCode::kNotFound ? Error{ErrorCode::kNotFound, key + " is missing"}
-                                                           : bytes.error());
-  if (bytes->size() != layer.file_size) return fail(ErrorCode::kCorrupt, key + " has the wrong size");
-  const auto disk = std::make_shared<MemoryDisk>(std::move(*bytes));
-  return LayerFile(disk, std::make_shared<BlockCache>(16 << 20), prefix.substr(0, prefix.size() - 1), layer).verify();
-}
-
 Status check_ancestor(const TimelineIndex& index, const std::map<TimelineId, TimelineIndex>& indexes) {
   if (!index.ancestor) return {};
   const auto ancestor = indexes.find(index.ancestor->id);
@@ -31,6 +15,29 @@ Status check_ancestor(const TimelineIndex& index, const std::map<TimelineId, Tim
 }
 
 }  // namespace
+
+bool is_data_error(const Error& error) {
+  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated ||
+         error.code == ErrorCode::kUnsupportedVersion || error.code == ErrorCode::kNotFound;
+}
+
+Result<Bytes> verify_layer(Bytes content, const std::filesystem::path& dir, const LayerDesc& layer) {
+  if (content.size() != layer.file_size)
+    return fail(ErrorCode::kCorrupt, "layer '" + (dir / layer_name(layer)).string() + "' has the wrong size");
+  const auto disk = std::make_shared<MemoryDisk>(std::move(content));
+  HELIUM_TRY(LayerFile(disk, std::make_shared<BlockCache>(16 << 20), dir, layer).verify());
+  return std::move(disk->content);
+}
+
+Status verify_layer_object(const RemoteTenant& remote, const TimelineId& timeline, const LayerDesc& layer) {
+  const std::filesystem::path key = remote.layer_prefix(timeline) + layer_name(layer);
+  Result<Bytes> bytes = remote.store()->get(key.native());
+  if (!bytes && bytes.error().code == ErrorCode::kNotFound)
+    return fail(ErrorCode::kNotFound, "object '" + key.string() + "' is missing");
+  if (!bytes) return fail(bytes.error());
+  HELIUM_TRY(verify_layer(std::move(*bytes), key.parent_path(), layer));
+  return {};
+}
 
 Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(const FsckReport&)>& progress) {
   HELIUM_ASSIGN(auto listing, remote.list());
@@ -63,7 +70,7 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
       report_problem(id, ancestor_status.error());
     for (const LayerDesc& layer : index.layout.layers()) {
       listing[id].layers.erase(layer_name(layer));
-      if (const Status verified = verify_object(remote, id, layer); !verified) {
+      if (const Status verified = verify_layer_object(remote, id, layer); !verified) {
         if (!is_data_error(verified.error())) return fail(verified.error());
         HELIUM_ASSIGN(const bool is_referenced, is_still_referenced(id, layer));
         if (is_referenced) report_problem(id, verified.error());

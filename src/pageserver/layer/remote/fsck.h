@@ -6,9 +6,18 @@
 
 #pragma once
 
+#include <filesystem>
+
 #include "pageserver/layer/remote/remote_tenant.h"
 
 namespace helium::layer {
+
+// Returns true if the error says that an object is missing or unusable, and false if only the request has failed.
+bool is_data_error(const Error& error);
+// Checks every byte of a layer's content, and returns the content. `dir` is only for messages.
+Result<Bytes> verify_layer(Bytes content, const std::filesystem::path& dir, const LayerDesc& layer);
+// Downloads a layer into memory and checks it.
+Status verify_layer_object(const RemoteTenant& remote, const TimelineId& timeline, const LayerDesc& layer);
 
 struct FsckReport {
   uint64_t timelines = 0, layers = 0, layer_bytes = 0;

@@ -131,6 +131,12 @@ Status RemoteTenant::confirm_ownership() {
   return {};
 }
 
+Status RemoteTenant::repair_claim(const std::string& owner) {
+  HELIUM_TRY(confirm_ownership());
+  return store_->put(with_generation(claim_prefix(), generation_),
+                     encode_claim({generation_, owner, assignment_}, nonce_), PutMode::kReplace);
+}
+
 Error RemoteTenant::mark_lost() {
   if (!is_lost_.exchange(true))
     log::warn("tenant no longer belongs to this pageserver, stopping its uploads and deletions", {{"tenant", tenant_}});
@@ -192,13 +198,13 @@ Status RemoteTenant::remove_timeline(const TimelineId& timeline) {
 Status RemoteTenant::remove_all() { return remove_objects(*store_, prefix()); }
 
 Result<Bytes> RemoteTenant::get_config() const {
-  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(prefix() + "config/"));
-  return generations.empty() ? Bytes() : store_->get(with_generation(prefix() + "config/", generations.back()));
+  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(config_prefix()));
+  return generations.empty() ? Bytes() : store_->get(with_generation(config_prefix(), generations.back()));
 }
 
 Status RemoteTenant::put_config(ByteView config) {
   HELIUM_TRY(confirm_ownership());
-  HELIUM_TRY(store_->put(with_generation(prefix() + "config/", generation_), config, PutMode::kReplace));
+  HELIUM_TRY(store_->put(with_generation(config_prefix(), generation_), config, PutMode::kReplace));
   return confirm_ownership();
 }
 

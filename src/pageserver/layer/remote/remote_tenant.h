@@ -67,6 +67,8 @@ class RemoteTenant {
   std::string layer_prefix(const TimelineId& timeline) const {
     return prefix() + "layers/" + to_string(timeline) + "/";
   }
+  std::string claim_prefix() const { return "claims/" + tenant_ + "/"; }
+  std::string config_prefix() const { return prefix() + "config/"; }
   std::string index_key(const TimelineId& timeline, IndexVersion version) const;
 
   Result<Claim> newest_claim() const;  // returns generation 0 if there is no claim
@@ -77,6 +79,8 @@ class RemoteTenant {
   uint64_t assignment() const { return assignment_; }  // Claim::assignment of this process's claim
   // Checks that this process still owns the tenant: its claim object was the newest at some moment during this call.
   Status confirm_ownership();
+  // Writes this process's claim object again, provided that it is still the newest.
+  Status repair_claim(const std::string& owner);
   bool is_lost() const { return is_lost_; }
   Error mark_lost();  // Records that another process owns the tenant, and returns a kFenced error.
 
@@ -98,7 +102,7 @@ class RemoteTenant {
 
  private:
   std::string prefix() const { return "tenants/" + tenant_ + "/"; }
-  std::string claim_prefix() const { return "claims/" + tenant_ + "/"; }
+
   Result<std::vector<uint32_t>> generations_in(const std::string& prefix) const;  // in ascending order
   Status put_if_absent(const std::string& key, ByteView content);
 

@@ -40,6 +40,13 @@ Status RemoteTimeline::upload() {
   return status;
 }
 
+Status RemoteTimeline::repair(const std::string& key) {
+  HELIUM_ASSIGN(const bool is_layer, uploader_.repair_layer(key));
+  if (is_layer) return {};
+  HELIUM_TRY(state_.publish([](TimelineIndex&) {}));
+  return upload();
+}
+
 Result<NextStep> RemoteTimeline::upload_step() {
   if (!uploader_.has_work()) return NextStep::kWhenWoken;
   if (Status status = upload(); !status && status.error().code != ErrorCode::kFenced)

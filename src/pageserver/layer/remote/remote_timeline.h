@@ -24,6 +24,9 @@ class RemoteTimeline {
   void begin_uploads(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   // Uploads all flushed data, and removes objects that are no longer needed. This process must own the tenant.
   Status upload();
+  // Repairs a damaged or missing object. A current layer is uploaded again (Uploader::repair_layer()). For any other
+  // key, a new index is uploaded, after which the object is not needed.
+  Status repair(const std::string& key);
   // Returns the LSN up to which the data is safely in the object store, so that ingest never needs the earlier WAL
   // again. Returns 0 until this run of the process has uploaded an index.
   Lsn remote_consistent_lsn() const;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/threads/mutex.h"
+#include "pageserver/layer/remote/fsck.h"
 
 namespace helium::layer {
 namespace {
@@ -116,6 +117,25 @@ Status Uploader::remove_unreferenced() {
   for (const std::string& name : names) layers_.erase(name);
   indexes_.erase(indexes_.begin(), first_retained);
   return {};
+}
+
+// The mutex excludes this process's removals. If a later owner removes the layer meanwhile, the put only leaves an
+// unreferenced object.
+Result<bool> Uploader::repair_layer(const std::string& key) {
+  const MutexLock lock(mutex_);
+  if (canceled_) return fail(ErrorCode::kCanceled, "could not repair a layer: the timeline is stopping");
+  RemoteTenant& remote = *options_.remote;
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  for (const auto& [identity, file] : map->files) {
+    if (remote.layer_prefix(map->index.timeline_id) + file->bytes().name() != key) continue;
+    const std::filesystem::path path = file->bytes().path();
+    HELIUM_ASSIGN(Bytes local, options_.disk->read_all(path));
+    HELIUM_ASSIGN(const Bytes verified, verify_layer(std::move(local), path.parent_path(), file->desc()));
+    HELIUM_TRY(remote.confirm_ownership());
+    HELIUM_TRY(remote.store()->put(key, verified, PutMode::kReplace));
+    return true;
+  }
+  return false;
 }
 
 }  // namespace helium::layer

@@ -31,6 +31,9 @@ class Uploader {
   // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
   // are left for a later call.
   Status remove_unreferenced();
+  // Replaces a layer's object by its local file, after verifying that file. Returns false if `key` is no layer of the
+  // current index. Errors: kNotFound or kCorrupt without an intact local file, kFenced, kCanceled.
+  Result<bool> repair_layer(const std::string& key);
   void wait() const { const MutexLock lock(mutex_); }  // waits for a running upload or removal
 
   // Returns the LSN of the newest index that is known to be uploaded, by this process or an earlier one.
