@@ -6,13 +6,10 @@
 #include <semaphore>
 
 #include "common/io/durable_file.h"
-#include "common/io/privileges.h"
-#include "common/pg/admin_session.h"
-#include "common/sandbox/bubblewrap.h"
 #include "common/state/error_codes.h"
-#include "common/state/postgres_builds.h"
 #include "control/core/computes/endpoint_sockets.h"
 #include "control/core/operations/named_lock.h"
+#include "control/core/catalog/client_program.h"
 
 namespace helium::control {
 namespace {
@@ -24,46 +21,15 @@ constexpr size_t kLargeDumpMemoryBytes = 512 << 20, kSmallDumpMemoryBytes = 64 <
 constexpr ptrdiff_t kLargeDumpsMax = 4;
 constexpr std::chrono::seconds kDumpQueueTimeout{30};
 
-// PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as a descriptor.
 Result<process::ProgramResult> run_pg_dump(const state::Cluster& cluster, const Endpoint& endpoint,
                                            const Fd& socket_dir, const std::string& database, size_t memory_bytes) {
-  HELIUM_ASSIGN(const std::filesystem::path bin_dir, state::find_postgres(cluster, endpoint.pg_version));
-  if (!std::filesystem::exists(bin_dir / "pg_dump"))
-    return fail(kObjectNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
-  std::vector<std::string> command{"/usr/bin/env",
-                                   "-i",
-                                   "-C",
-                                   "/",
-                                   "PGDATABASE=" + database,
-                                   "PGOPTIONS=" + pg::admin_session_options(endpoint.pg_version),
-                                   "/usr/bin/timeout",
-                                   "-sKILL",
-                                   "50",
-                                   "/usr/bin/prlimit",
-                                   "--core=0",
-                                   fmt::format("--fsize={}", kDumpBytesMax),
-                                   fmt::format("--data={}", memory_bytes)};
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
-  const bool is_isolated = cluster.config.isolation.enabled;
-  if (user && !is_isolated) {
-    command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
-                                   fmt::format("--regid={}", user->gid), "--clear-groups", "--no-new-privs"});
-  }
-  command.insert(command.end(),
-                 {bin_dir / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
-                  "--role=pg_read_all_data", "-Ucloud_admin", fmt::format("-p{}", socket_port(endpoint))});
-  process::SpawnOptions options{.argv = std::move(command)};
-  sandbox::Sandbox sandbox;
-  if (is_isolated) {
-    options.argv.push_back("-h" + sandbox::Sandbox::socket_dir_path(socket_dir));
-    sandbox.add_socket_dir(socket_dir);
-    sandbox.add_postgres(bin_dir);
-    HELIUM_TRY(sandbox.wrap(options));
-  } else {
-    options.argv.push_back(fmt::format("-h/proc/self/fd/{}", socket_dir.get()));
-    options.inherited_fds.push_back(socket_dir.get());
-  }
-  return process::run_with_options(std::move(options), "");
+  return run_client_program(cluster, endpoint, socket_dir,
+                            {.name = "pg_dump",
+                             .arguments = {"--schema-only", "--no-subscriptions", "-EUTF8", "--role=pg_read_all_data"},
+                             .database = database,
+                             .timeout = std::chrono::seconds(50),
+                             .output_bytes_max = kDumpBytesMax,
+                             .memory_bytes_max = memory_bytes});
 }
 
 }  // namespace
