@@ -111,7 +111,7 @@ foreach(component
     node/limits node/daemons node/endpoints node/relay node/supervisor
     control/store control/election control/clients control/features/backup control/core control/restore
     control/features/jobs control/features/people control/features/merges control/features/mcp
-    control/features/copies control/features/upgrade control/features/webhooks
+    control/features/copies control/features/upgrade control/features/webhooks control/features/verification
     control/nodes control/placement control/controller
     control/admin control/api control/sim
     cli)

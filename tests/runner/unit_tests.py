@@ -44,7 +44,8 @@ SEARCHES = [
 LONG_UNDER_ASAN = {"cli_test", "cli_offline_test",
                    "restore_test", "sim_test", "control_sim_test", "diff_schema_test", "diff_rows_test", "diff_merge_test",
                    "state_test", "store_test", "election_test",
-                   "node_test", "clients_test", "core_test", "nodes_test", "placement_test", "controller_test"}
+                   "node_test", "clients_test", "core_test", "nodes_test", "placement_test", "controller_test",
+                   "verification_test"}
 
 # These components use no threads in their code or tests, so they are not built for ThreadSanitizer.
 ONE_THREAD = {"pg_test", "redo_test", "sim_test", "control_sim_test", "web_token_test", "wire_test"}

@@ -245,6 +245,9 @@ struct RecoverArguments {
 };
 HELIUM_FIELDS(RecoverArguments, tenant_id, branch_name, timeline_id, accepts_loss)
 Status confirm_restore(state::Cluster& cluster);
+// Both return kCorrupt if the backup is damaged. An empty `project` stands for all projects.
+Status scrub_store(state::Cluster& cluster, const std::string& project);
+Status drill_backup(state::Cluster& cluster, const std::string& project);
 Status recover_timeline(state::Cluster& cluster, const RecoverArguments& arguments);
 Status adopt_timeline(state::Cluster& cluster, const RecoverArguments& arguments);
 

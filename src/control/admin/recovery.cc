@@ -1,5 +1,5 @@
-// Implements `helium cluster confirm`, and `helium timeline recover`, `adopt` and `rebuild`. A rebuild recreates the
-// pageserver's data for a branch from the branch's WAL.
+// Implements `helium cluster confirm`, `scrub` and `drill`, and `helium timeline recover`, `adopt` and `rebuild`. A
+// rebuild recreates the pageserver's data for a branch from the branch's WAL.
 
 #include "common/base/output.h"
 #include "control/admin/commands.h"
@@ -15,6 +15,8 @@
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"
 #include "control/store/endpoint_records.h"
+#include "control/features/verification/drill.h"
+#include "control/features/verification/scrub.h"
 
 namespace helium::admin {
 namespace {
@@ -29,7 +31,26 @@ std::vector<const state::TimelineConfig*> branch_and_descendants(const state::Te
   return branches;
 }
 
+// Returns an invalid id for all projects.
+Result<TenantId> tenant_to_verify(state::Cluster& cluster, const std::string& project) {
+  if (!cluster.object_store())
+    return fail(ErrorCode::kInvalid, "this cluster has no object store, and therefore no backup");
+  if (project.empty()) return TenantId();
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, project));
+  return tenant->id;
+}
+
 }  // namespace
+
+Status scrub_store(state::Cluster& cluster, const std::string& project) {
+  HELIUM_ASSIGN(const TenantId tenant, tenant_to_verify(cluster, project));
+  return verification::scrub_now(cluster, tenant);
+}
+
+Status drill_backup(state::Cluster& cluster, const std::string& project) {
+  HELIUM_ASSIGN(const TenantId tenant, tenant_to_verify(cluster, project));
+  return verification::run_drill(cluster, tenant);
+}
 
 Status confirm_restore(state::Cluster& cluster) {
   HELIUM_TRY(backup::check_restore_is_finished(cluster));

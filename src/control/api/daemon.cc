@@ -43,6 +43,8 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/replica.h"
 #include "node/daemons/front.h"
+#include "control/features/verification/schedule.h"
+#include "control/features/verification/drill_worker.h"
 
 namespace helium::api {
 namespace {
@@ -158,6 +160,7 @@ Status serve_cluster(control::Engine& engine) {
   HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_proxy(cluster, wire::kWakeSocket));
   HELIUM_ASSIGN(Fd console_listener, control::listen_for_proxy(cluster, wire::kConsoleSocket));
   HELIUM_ASSIGN(Fd admin_listener, listen_for_commands(cluster));
+  (void)verification::remove_abandoned_drill(cluster);  // A follower runs no reconciler that would do this.
   ControlMetrics metrics;
   nodes::NodeReports node_reports;
 
@@ -254,6 +257,7 @@ Status serve_cluster(control::Engine& engine) {
     // A command may have started this process in a stopped cluster, where nothing must expire, move or start by itself.
     if (!is_reconciling && (is_reconciling = is_replica || node::is_node_started(cluster))) {
       add_reconcilers(engine, *metrics.registry, std::bind_front(&ControlMetrics::record_running_time, &metrics));
+      verification::add_verification_reconciler(engine);
       if (!is_replica) placement.start_detection();
       placement.start();
     }

@@ -13,6 +13,9 @@
 #include "control/clients/timelines.h"
 #include "control/restore/parallel.h"
 #include "control/store/history_timelines.h"
+#include <thread>
+#include <csignal>
+#include "common/state/notice.h"
 
 namespace helium::restore {
 namespace {
@@ -40,30 +43,6 @@ Result<std::vector<TenantId>> list_unknown_tenants(const state::ClusterConfig& c
   return unknown;
 }
 
-Result<nlohmann::json> run_backup_check(const TenantId& tenant, const StoreLocation& location) {
-  HELIUM_ASSIGN(const std::filesystem::path program, state::sibling_program("pageserver"));
-  const Fd output(::memfd_create("output", MFD_CLOEXEC)), errors(::memfd_create("errors", MFD_CLOEXEC));
-  if (!output || !errors) return fail_errno("create a file in memory", errno);
-  process::SpawnOptions options;
-  options.argv = {program.string(), "--check-backup", to_string(tenant)};
-  append_arguments(location, options.argv);
-  options.stdout_fd = output.get();
-  options.stderr_fd = errors.get();
-  options.die_with_parent = true;
-  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
-  while (::waitpid(pid, nullptr, 0) < 0 && errno == EINTR) {
-  }
-  const auto read = [](const Fd& file) {
-    return read_text_file(fmt::format("/proc/self/fd/{}", file.get())).value_or("");
-  };
-  nlohmann::json report = try_parse_json(read(output));
-  if (report.is_object() && report["timelines"].is_array()) return report["timelines"];
-  std::string reason = read(errors);
-  reason.erase(reason.find_last_not_of('\n') + 1);
-  return fail(ErrorCode::kIo, fmt::format("could not check the objects of tenant {}: {}", to_string(tenant),
-                                          reason.substr(reason.rfind('\n') + 1)));
-}
-
 Result<Recovery> decode_checked_timeline(const state::TenantConfig* tenant, const nlohmann::json& item) {
   Recovery recovery{.kind = Recovery::Kind::kDamaged};
   HELIUM_ASSIGN(recovery.timeline, wire::json_field(item, "timeline_id", parse_timeline_id));
@@ -85,10 +64,12 @@ Result<Recovery> decode_checked_timeline(const state::TenantConfig* tenant, cons
 void compare_with_state(const state::ClusterConfig& config, const state::TenantConfig& tenant, BackupCheck& check) {
   for (const state::TimelineConfig& timeline : tenant.timelines) {
     if (!state::has_needed_data(tenant, timeline)) continue;
+    const std::string prefix = fmt::format("tenants/{}/index/{}/", to_string(tenant.id), to_string(timeline.id));
     const Recovery absent{.kind = timeline.creation ? Recovery::Kind::kNotCreated : Recovery::Kind::kDamaged,
                           .timeline = timeline.id,
-                          .problem = fmt::format("the store has no object 'tenants/{}/index/{}/…'",
-                                                 to_string(tenant.id), to_string(timeline.id))};
+                          .problem = fmt::format("the store has no object '{}…'", prefix)};
+    if (!timeline.creation && !check.timelines.contains({tenant.id, timeline.id}))
+      check.damaged.push_back({tenant.id, timeline.id, prefix, absent.problem});
     const Recovery& found = check.timelines.try_emplace({tenant.id, timeline.id}, absent).first->second;
     if (found.kind == Recovery::Kind::kDamaged)
       check.problems.push_back(fmt::format("branch '{}' of project {}: {}",
@@ -99,28 +80,86 @@ void compare_with_state(const state::ClusterConfig& config, const state::TenantC
 
 }  // namespace
 
-Result<BackupCheck> check_backup(const state::ClusterConfig& config, const StoreLocation& location,
-                                 ObjectStore& store) {
+Result<nlohmann::json> read_tenant_backup(const TenantId& tenant, const StoreLocation& location, ObjectStore& store,
+                                          CheckDepth depth, const std::vector<std::string>& arguments) {
+  HELIUM_ASSIGN(const auto indexes, store.list(fmt::format("tenants/{}/index/", to_string(tenant))));
+  if (indexes.empty()) return nlohmann::json::array();
+  HELIUM_ASSIGN(const std::filesystem::path program, state::sibling_program("pageserver"));
+  const Fd output(::memfd_create("output", MFD_CLOEXEC)), errors(::memfd_create("errors", MFD_CLOEXEC));
+  if (!output || !errors) return fail_errno("create a file in memory", errno);
+  process::SpawnOptions options;
+  options.argv = {program.string(), "--check-backup", to_string(tenant), "--check-depth", enum_name(depth)};
+  options.argv.insert(options.argv.end(), arguments.begin(), arguments.end());
+  append_arguments(location, options.argv);
+  options.stdout_fd = output.get();
+  options.stderr_fd = errors.get();
+  options.stdin_fd = process::kDevNull;
+  options.die_with_parent = options.close_other_fds = options.unblock_signals = true;
+  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
+  for (int pause_ms = 1; ::waitpid(pid, nullptr, WNOHANG) == 0; pause_ms = std::min(pause_ms + 1, 200)) {
+    if (!state::check_not_interrupted()) ::kill(pid, SIGKILL);
+    std::this_thread::sleep_for(std::chrono::milliseconds(pause_ms));
+  }
+  HELIUM_TRY(state::check_not_interrupted());
+  const auto read = [](const Fd& file) {
+    return read_text_file(fmt::format("/proc/self/fd/{}", file.get())).value_or("");
+  };
+  nlohmann::json report = try_parse_json(read(output));
+  if (report.is_object() && report["timelines"].is_array()) return report["timelines"];
+  std::string reason = read(errors);
+  reason.erase(reason.find_last_not_of('\n') + 1);
+  return fail(ErrorCode::kIo, fmt::format("could not check the objects of tenant {}: {}", to_string(tenant),
+                                          reason.substr(reason.rfind('\n') + 1)));
+}
+
+Status add_tenant_backup(const state::ClusterConfig& config, const TenantId& id, const nlohmann::json& timelines,
+                         BackupCheck& check) {
+  const state::TenantConfig* tenant = config.find_tenant(id);
+  std::set<std::string> keys;  // Each timeline repeats the objects of the whole tenant.
+  for (const nlohmann::json& item : timelines) {
+    HELIUM_ASSIGN(const Recovery recovery, decode_checked_timeline(tenant, item));
+    check.timelines[{id, recovery.timeline}] = recovery;
+    const state::TimelineConfig* timeline = config.find_timeline({id, recovery.timeline});
+    if (timeline == nullptr || !state::has_needed_data(*tenant, *timeline)) continue;
+    for (backup::DamagedObject& object : item.value("damage", std::vector<backup::DamagedObject>())) {
+      if ((timeline->branch.is_history() && object.key.starts_with("wal/")) || !keys.insert(object.key).second)
+        continue;
+      object.tenant = id;
+      object.timeline = timeline->id;
+      check.damaged.push_back(std::move(object));
+    }
+  }
+  if (tenant != nullptr) compare_with_state(config, *tenant, check);
+  return {};
+}
+
+void mark_later_purges(state::TenantConfig& earlier, const state::ClusterConfig& later) {
+  const state::TenantConfig* tenant = later.find_tenant(earlier.id);
+  for (state::TimelineConfig& each : earlier.timelines.change_all()) {
+    const state::TimelineConfig* timeline = later.find_timeline({earlier.id, each.id});
+    if (timeline != nullptr && !tenant->project.is_purging && state::has_needed_data(*tenant, *timeline)) continue;
+    each.branch.is_purging = true;
+    each.ancestor_id.reset();  // Its ancestor may have been purged too.
+  }
+}
+
+Result<BackupCheck> check_backup(const state::ClusterConfig& config, const StoreLocation& location, ObjectStore& store,
+                                 CheckDepth depth) {
   HELIUM_ASSIGN(std::vector<TenantId> tenants, list_unknown_tenants(config, store));
   for (const state::TenantConfig& tenant : config.tenants) {
     if (!tenant.project.is_purging) tenants.push_back(tenant.id);
   }
   std::vector<nlohmann::json> reports(tenants.size());
-  HELIUM_TRY(for_each_project("Checking the objects", tenants.size(), [&](size_t index) -> Status {
-    HELIUM_ASSIGN(const auto indexes, store.list(fmt::format("tenants/{}/index/", to_string(tenants[index]))));
-    if (indexes.empty()) return {};
-    HELIUM_ASSIGN(reports[index], run_backup_check(tenants[index], location));
+  const auto read = [&](size_t index) -> Status {
+    HELIUM_ASSIGN(reports[index], read_tenant_backup(tenants[index], location, store, depth));
     return {};
-  }));
+  };
+  // A check of the content holds a whole layer in memory.
+  HELIUM_TRY(for_each_project("Checking the objects", tenants.size(), read,
+                              depth == CheckDepth::kSizes ? kProjectThreads : 4));
   BackupCheck check;
-  for (size_t index = 0; index < tenants.size(); ++index) {
-    const state::TenantConfig* tenant = config.find_tenant(tenants[index]);
-    for (const nlohmann::json& item : reports[index]) {
-      HELIUM_ASSIGN(const Recovery recovery, decode_checked_timeline(tenant, item));
-      check.timelines[{tenants[index], recovery.timeline}] = recovery;
-    }
-    if (tenant != nullptr) compare_with_state(config, *tenant, check);
-  }
+  for (size_t index = 0; index < tenants.size(); ++index)
+    HELIUM_TRY(add_tenant_backup(config, tenants[index], reports[index], check));
   return check;
 }
 

@@ -35,6 +35,7 @@
 #include "control/store/record_store.h"
 #include "control/store/state_files.h"
 #include "node/daemons/daemons.h"
+#include "common/object_store/read_only_store.h"
 
 namespace helium::restore {
 namespace {
@@ -177,14 +178,9 @@ struct Backup {
 
 Result<Backup> download_backup(ObjectStore& store, const backup::ClusterKey& key) {
   HELIUM_ASSIGN(backup::DownloadedState downloaded, backup::download_state(store, key));
+
   state::StateStore copy;
-  HELIUM_TRY(copy.open(state::RecordStore::kInMemory, true));
-  for (const state::RecordChanges& changes : downloaded.changes) HELIUM_TRY(copy.records().replay(changes));
-  HELIUM_ASSIGN(const auto text, unless_missing(state::stored_content(copy, state::kConfigFile)));
-  if (!text) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
-  HELIUM_ASSIGN(state::ClusterConfig config, state::decode_config(*text));
-  HELIUM_TRY(copy.load(config));
-  HELIUM_TRY(mark_started_purges(config, copy));
+  HELIUM_ASSIGN(state::ClusterConfig config, load_downloaded_state(downloaded, copy));
   print_line("Found cluster {} with {} project{}, as of {}", key.cluster_id, config.tenants.size(),
              config.tenants.size() == 1 ? "" : "s", time_text(Timestamp(std::chrono::milliseconds(downloaded.time))));
   return Backup{std::move(downloaded), std::move(config)};
@@ -250,7 +246,7 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
     HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
   }
   HELIUM_TRY(check_machine(found.config));
-  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store));
+  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store, CheckDepth::kSizes));
   if (!check.problems.empty() && !options.skips_damaged) {
     return fail(ErrorCode::kCorrupt, fmt::format("the backup is incomplete or damaged: {}", check.problems.front()),
                 "Nothing was changed. --dry-run lists all problems. Put the objects back, or pass --skip-damaged to "
@@ -402,10 +398,27 @@ Status check_may_resume(const state::Cluster& cluster, const RestoreOptions& opt
 
 }  // namespace
 
+Result<state::ClusterConfig> load_downloaded_state(const backup::DownloadedState& downloaded, state::StateStore& copy) {
+  HELIUM_TRY(copy.open(state::RecordStore::kInMemory, true));
+  for (const state::RecordChanges& changes : downloaded.changes) HELIUM_TRY(copy.records().replay(changes));
+  HELIUM_ASSIGN(const auto text, unless_missing(state::stored_content(copy, state::kConfigFile)));
+  if (!text) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
+  HELIUM_ASSIGN(state::ClusterConfig config, state::decode_config(*text));
+  HELIUM_TRY(copy.load(config));
+  HELIUM_TRY(mark_started_purges(config, copy));
+  return config;
+}
+
 Result<RestoreReport> preview_restore(const RestoreOptions& options) {
-  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_existing_store(options.machine.store));
+  const StoreLocation& location = options.machine.store;
+  // A copy of a directory may lack this empty subdirectory, without which the store counts as unmounted.
+  if (std::error_code ignored; location.is_directory() && !fs::exists(fs::path(location.text) / ".uploads", ignored))
+    HELIUM_TRY(open_existing_store(location));
+  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_read_only_store(location));
   HELIUM_ASSIGN(const Backup found, download_backup(*store, options.key));
-  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store));
+  HELIUM_TRY(read_marker(*store, options.key.cluster_id));
+  HELIUM_TRY(read_node_markers(*store, found.config));
+  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, location, *store, CheckDepth::kContent));
   return report_check(found.config, check);
 }
 

@@ -6,6 +6,8 @@
 
 #include "control/features/backup/cluster_key.h"
 #include "control/restore/restored_config.h"
+#include "control/features/backup/state_archive.h"
+#include "control/store/state_store.h"
 
 namespace helium::restore {
 
@@ -25,8 +27,11 @@ struct RestoreReport {
   std::vector<std::string> problems{};  // Missing or damaged objects. See `skips_damaged`.
 };
 
-// Checks the backup, and reports what a restore without safekeepers would recover. It needs no cluster directory, and
-// claims and changes nothing.
+// Opens `copy` in memory, fills it with the downloaded state, and returns the configuration with all tenants.
+Result<state::ClusterConfig> load_downloaded_state(const backup::DownloadedState& downloaded, state::StateStore& copy);
+
+// Reads and verifies all objects that a restore needs, and reports what a restore without safekeepers would recover. It
+// needs no cluster directory, and claims and changes nothing.
 Result<RestoreReport> preview_restore(const RestoreOptions& options);
 
 // Restores into the cluster directory of this process, and leaves all daemons stopped. It blocks and prints its

@@ -14,10 +14,12 @@
 
 namespace helium::restore {
 
+inline constexpr size_t kProjectThreads = 16;
+
 // Calls work(0) to work(count - 1), and returns an error if one of them does. No further call starts after an error.
 // Prints "WHAT: N of COUNT projects ..." every two seconds.
-inline Status for_each_project(std::string_view what, size_t count, const std::function<Status(size_t)>& work) {
-  constexpr size_t kThreads = 16;
+inline Status for_each_project(std::string_view what, size_t count, const std::function<Status(size_t)>& work,
+                               size_t threads_max = kProjectThreads) {
   std::atomic<size_t> next = 0, done = 0;
   const auto run = [&]() -> Status {
     for (size_t index = next++; index < count; index = next++, ++done) {
@@ -29,7 +31,7 @@ inline Status for_each_project(std::string_view what, size_t count, const std::f
     return {};
   };
   std::vector<std::future<Status>> threads;
-  while (threads.size() < std::min(count, kThreads)) threads.push_back(std::async(std::launch::async, run));
+  while (threads.size() < std::min(count, threads_max)) threads.push_back(std::async(std::launch::async, run));
   Status first_error;
   for (std::future<Status>& thread : threads) {
     while (thread.wait_for(std::chrono::seconds(2)) == std::future_status::timeout)

@@ -96,7 +96,7 @@ Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine,
   // All nodes share one configuration.
   if (config.has_network() && machine.port_offset != 0)
     return fail(ErrorCode::kInvalid, "--port-offset cannot be used if other nodes have survived",
-                "Omit the option. For a drill, use a copy of the object store.");
+                "Omit the option. For a trial, use a copy of the object store.");
   if (config.has_network() && config.s3 != machine.store.s3) {
     std::vector<std::string> arguments;
     append_arguments({config.object_store, config.s3}, arguments);

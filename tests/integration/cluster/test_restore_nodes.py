@@ -167,7 +167,19 @@ def test_a_restore_at_the_old_address_can_be_interrupted_and_regains_redundancy(
 
 
 @pytest.mark.long
-def test_a_drill_touches_no_node_and_gives_one_machine(three_nodes):
+def test_a_scrub_and_a_drill_work_with_several_nodes(three_nodes):
+    cluster = three_nodes
+    branch = project_with_rows(cluster)
+    wait_until(lambda: cluster.s3_server.keys("cluster/wal/"), 60, "the upload of the WAL")
+    with cluster.s3_server.lock:
+        del cluster.s3_server.objects[next(key for key in cluster.s3_server.keys("cluster/tenants/") if "/layers/" in key)]
+    assert "repaired objects: 1, damaged objects: 0" in cluster.helium("cluster", "scrub")
+    assert "The drill succeeded" in cluster.helium("cluster", "drill")
+    branch.sql("INSERT INTO t VALUES (0)")
+
+
+@pytest.mark.long
+def test_a_restore_from_a_copy_touches_no_node_and_gives_one_machine(three_nodes):
     cluster = three_nodes
     a, d = cluster.host, cluster.add_host("d")
     branch = project_with_rows(cluster)

@@ -1,4 +1,4 @@
-// Implements `helium cluster key` and `restore`, and declares `confirm`.
+// Implements `helium cluster key` and `restore`, and declares `confirm`, `scrub` and `drill`.
 
 #include "cli/offline/commands/backup.h"
 
@@ -19,6 +19,7 @@
 #include "control/store/etcd/replica.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "control/features/backup/verification.h"
 
 namespace helium::cli {
 namespace {
@@ -74,7 +75,7 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
   for (const std::string& problem : report.problems) print_line("problem: {}", problem);
   if (!report.problems.empty() && arguments.is_dry_run)
     return fail(ErrorCode::kCorrupt, "the backup is incomplete or damaged",
-                "If the cluster is running, it may have replaced those objects during the check, so try again.");
+                "If the cluster still runs, 'helium cluster scrub' repairs the store from its local copies.");
   if (!report.problems.empty())
     print_line("Those objects were skipped. A query that needs a missing layer fails, also on child branches.");
   print_line("{}", arguments.is_dry_run
@@ -138,11 +139,28 @@ json state_backup_overview(const state::Cluster& cluster) {
           {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
 }
 
+json drill_overview(const state::Cluster& cluster) {
+  const backup::VerificationStatus status = backup::verification_status(cluster);
+  std::string summary =
+      status.drill_succeeded_at == 0
+          ? "none has succeeded yet"
+          : fmt::format("last succeeded at {}, for {} branch{}", state::rfc3339(status.drill_succeeded_at),
+                        status.drilled_branches, status.drilled_branches == 1 ? "" : "es");
+  if (status.drill_failed_at != 0)
+    summary = fmt::format("FAILED at {}; {}", state::rfc3339(status.drill_failed_at), summary);
+  const auto time_or_null = [](state::UnixMillis time) { return time == 0 ? json() : json(state::rfc3339(time)); };
+  return {{"summary", summary},
+          {"succeeded_at", time_or_null(status.drill_succeeded_at)},
+          {"failed_at", time_or_null(status.drill_failed_at)},
+          {"error", status.drill_error},
+          {"is_overdue", status.is_drill_overdue}};
+}
+
 void add_backup_commands(CommandLine& line) {
   static ClusterRestoreArguments arguments;
   restore::RestoreOptions& options = arguments.options;
   const Command group =
-      line.group("cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
+      line.group("cluster", "Verify the backup, restore a lost cluster, and let other machines join.");
   add_command(group, "key",
               "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
               print_cluster_key)
@@ -158,9 +176,10 @@ void add_backup_commands(CommandLine& line) {
   command.option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.", kRequired)
       .flag("--accept-loss", options.accepts_loss,
             "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.")
-      .flag("--dry-run", arguments.is_dry_run,
-            "Only check the backup, and print the last uploaded commit of each branch. This is safe while the "
-            "cluster runs.")
+      .flag(
+          "--dry-run", arguments.is_dry_run,
+          "Only read and verify the backup, and print the last uploaded commit of each branch. This is safe while the "
+          "cluster runs.")
       .flag("--skip-damaged", options.skips_damaged, "Restore what is intact although objects are missing or damaged.")
       .option("--pg-distrib-dir", options.machine.pg_distrib_dir,
               "Directory with the PostgreSQL installations on this machine. Default: that of the original.")
@@ -170,10 +189,20 @@ void add_backup_commands(CommandLine& line) {
       .option("--name", options.node.name, "Name of this machine as a node. Default: its host name.")
       .option("--zone", options.node.zone, "Zone of this machine. Default: that of the lost first node.")
       .option("--port-offset", options.machine.port_offset,
-              "Number to add to all ports of the cluster, for a drill on the original's machine.")
+              "Number to add to all ports of the cluster, for a trial on the original's machine.")
       .check(CLI::Range(-65535, 65535).description(""));
   add_command(group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
               HELIUM_ADMIN_ACTION(confirm_restore));
+  static std::string project;
+  constexpr const char* kProjectHelp = "Name or id of the only project to check. Default: all projects.";
+  add_command(group, "scrub", "Read and verify the object store now, and repair damaged objects from local copies.",
+              HELIUM_ADMIN_ACTION(scrub_store, project))
+      .nonempty("--only-project", project, kProjectHelp);
+  add_command(
+      group, "drill",
+      "Restore the backup into a scratch directory, start branches there, and check them with amcheck. It only reads the object store.",
+      HELIUM_ADMIN_ACTION(drill_backup, project))
+      .nonempty("--only-project", project, kProjectHelp);
 }
 
 }  // namespace helium::cli

@@ -178,6 +178,7 @@ Result<json> overview(const state::Cluster& cluster) {
   page["reconcilers"] = fetch_reconcilers(config);
   page["recovery_point"] = recovery_point_overview(cluster);
   page["state_backup"] = state_backup_overview(cluster);
+  page["drill"] = drill_overview(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
     if (tenant_problems[tenant.id].state.empty())
       tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
@@ -233,6 +234,7 @@ Status cluster_status(const state::Cluster& cluster) {
              page.value("api", ""), page.value("proxy", ""), page.value("domain", ""), describe_disk(page["disk"]));
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
+  print_line("drill    {}", page["drill"].value("summary", ""));
   if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
   if (!nodes.nodes.empty()) print_to(stdout, "\n{}", admin::nodes_as_table(nodes));
   print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});

@@ -38,6 +38,14 @@
     "How long a deleted branch or project can be recovered.")                                                         \
   X(bool, replaces_safekeepers, {true}, "replaces-safekeepers", kImmediate, flag,                                     \
     "Replace a safekeeper that has lost WAL automatically.")                                                          \
+  X(uint32_t, scrub_seconds, {7 * 86400}, "scrub-interval", kImmediate, period,                                       \
+    "How often the object store is read, verified and repaired, or 0 for never.")                                     \
+  X(uint32_t, scrub_mb_per_second, {8}, "scrub-rate-mb", kImmediate, number_codec<uint32_t>(1, 100'000),              \
+    "Megabytes per second that a scrub reads from the object store.")                                                 \
+  X(uint32_t, drill_seconds, {0}, "drill-interval", kImmediate, period,                                               \
+    "How often a drill restores the backup and checks its databases, or 0 for never.")                                \
+  X(uint32_t, drill_branches, {10}, "drill-branches", kImmediate, number_codec<uint32_t>(1, UINT32_MAX),              \
+    "Maximum number of branches that one drill starts and checks.")                                                   \
   X(std::vector<std::string>, jwks_networks, {}, "jwks-networks", kImmediate, networks,                               \
     "Private networks from which a JWKS may be fetched, also without TLS.")                                           \
   X(std::vector<std::string>, webhook_networks, {}, "webhook-networks", kImmediate, networks,                         \

@@ -71,8 +71,7 @@ Result<Fd> lock_uploads(const state::Cluster& cluster) {
   return fail(ErrorCode::kTimeout, "timed out waiting for an earlier upload to the object store");
 }
 
-// What a process keeps from one upload to the next. The upload lock already excludes other threads, so nobody waits for
-// the mutex.
+// What a process keeps from one upload to the next.
 class UploadSession {
  public:
   Result<state::Revision> upload(const state::Cluster& cluster, const StoreLocation& location, const ClusterKey& key) {
@@ -89,6 +88,11 @@ class UploadSession {
                           cluster.state().records(), state::unix_millis());
   }
 
+  void forget_uploads() {
+    const MutexLock lock(mutex_);
+    writer_ = {};
+  }
+
  private:
   Mutex mutex_;
   StoreLocation location_ GUARDED_BY(mutex_);
@@ -96,6 +100,11 @@ class UploadSession {
   std::shared_ptr<Marker> marker_ GUARDED_BY(mutex_);
   StateWriter writer_ GUARDED_BY(mutex_);
 };
+
+UploadSession& upload_session() {
+  static auto* const session = new UploadSession;  // Threads may use it after main() returns.
+  return *session;
+}
 
 // An interrupted restore uploads nothing, because its state may still have the original's configuration.
 // Neither does a node without the control role, which does not have the state.
@@ -136,14 +145,19 @@ Status upload_state(const state::Cluster& cluster) {
     progress.pending_since = state::unix_millis();
     (void)write_progress(cluster, progress);
   }
-  static auto* const session = new UploadSession;  // Threads may use it after main() returns.
-  const Result<state::Revision> uploaded = session->upload(cluster, *cluster.object_store(), *key);
+
+  const Result<state::Revision> uploaded = upload_session().upload(cluster, *cluster.object_store(), *key);
   if (uploaded)
     progress = {.revision = *uploaded, .uploaded_at = state::unix_millis()};
   else
     progress.error = uploaded.error().full_text();
   (void)write_progress(cluster, progress);
   return uploaded ? Status() : fail(Error(uploaded.error()).context("could not upload the control plane's state"));
+}
+
+Status upload_full_state(const state::Cluster& cluster) {
+  upload_session().forget_uploads();
+  return upload_state(cluster);
 }
 
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {

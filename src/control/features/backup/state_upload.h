@@ -23,6 +23,8 @@ Result<bool> ensure_cluster_key(const state::Cluster& cluster);
 // without an object store or without a key. Returns kFenced if another cluster directory owns the store, kTimeout if
 // another upload takes too long, and the store's errors.
 Status upload_state(const state::Cluster& cluster);
+// Like upload_state(), but always writes a full object, after which no earlier object is needed.
+Status upload_full_state(const state::Cluster& cluster);
 // Like upload_state(), but sends no request if backup/status.json shows that the store has the current state. After
 // `timeout` it returns kTimeout, and the upload continues on its own thread.
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout);

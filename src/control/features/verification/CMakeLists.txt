@@ -1,0 +1,1 @@
+add_component(verification UNOPTIMIZED PRECOMPILED control DEPS restore)
