@@ -143,7 +143,9 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 }
 
 void add_admin_group(CommandLine& line) {
-  line.group("admin", "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
+  line.group(
+      "admin",
+      "Manage and inspect the storage daemons and their files, or collect a bug report. The word 'admin' may be left out.");
 }
 
 struct Declaration {
@@ -181,6 +183,7 @@ constexpr Declaration kDeclarations[] = {
     {add_admin_group, ""},
     {add_safekeeper_commands, kStorageCommands},
     {add_storage_commands, kStorageCommands},
+    {add_bundle_command, "admin bundle"},
     {add_connect_commands, "psql connection-string"},
     {add_logs_command, "logs"},
     {add_doctor_command, "doctor"},

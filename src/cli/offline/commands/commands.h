@@ -22,6 +22,7 @@ void add_safekeeper_commands(CommandLine& line);
 void add_storage_commands(CommandLine& line);
 void add_connect_commands(CommandLine& line);
 void add_logs_command(CommandLine& line);
+void add_bundle_command(CommandLine& line);
 void add_doctor_command(CommandLine& line);
 void add_service_commands(CommandLine& line);
 void add_completion_command(CommandLine& line);
