@@ -3431,6 +3431,54 @@ paths:
                         wal_bytes: {type: integer, description: The WAL that was committed in it.}
         default: {$ref: '#/components/responses/Error'}
 
+  /organizations/{org_id}/usage:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [Console]
+      summary: List the usage of each project
+      parameters:
+        - name: sort_by
+          in: query
+          description: The projects that use the most of this come first.
+          schema: {type: string, enum: [compute, cpu, memory], default: compute}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 100, default: 20}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [projects]
+                properties:
+                  projects:
+                    type: array
+                    description: The projects. Their order can change between two pages.
+                    items:
+                      type: object
+                      required:
+                        [project_id, name, is_deleted, active_seconds, compute_unit_seconds, cpu_cores, memory_bytes]
+                      properties:
+                        project_id: {type: string, description: The id.}
+                        name: {type: string, description: The name.}
+                        is_deleted: {type: boolean, description: Whether it is deleted but still stored.}
+                        active_seconds: {type: integer, description: The running time of its endpoints in this month (UTC).}
+                        compute_unit_seconds: {type: integer, description: That time multiplied by their sizes.}
+                        cpu_cores: {type: number, description: The cores that its endpoints use now.}
+                        memory_bytes: {type: number, description: The memory that its endpoints use now.}
+                        stored_bytes:
+                          type: integer
+                          nullable: true
+                          description: The size of its layer files and WAL in the object store. Null if it is unknown.
+                  pagination:
+                    type: object
+                    properties: {cursor: {type: string, description: It is present if there is another page.}}
+        default: {$ref: '#/components/responses/Error'}
+
   /projects/{project_id}/storage:
     parameters: [{$ref: '#/components/parameters/project_id'}]
     get:
@@ -3483,10 +3531,10 @@ paths:
       tags: [Console]
       summary: Get an endpoint's time series
       description: >-
-        Each series is as long as `time`. A value is null while the endpoint is suspended. The samples are lost when the
-        control plane restarts.
+        Each series is as long as `time`. A value is null while the endpoint is suspended. A rate is the average
+        while the endpoint was running, and a size or a count is the highest value of its interval.
       parameters:
-        - {name: since, in: query, description: A duration of at most 24 hours., schema: {type: string, default: 1h}}
+        - {name: since, in: query, description: A duration of at most 14 days., schema: {type: string, default: 1h}}
       responses:
         '200':
           description: Success.
@@ -3495,11 +3543,23 @@ paths:
               schema:
                 type: object
                 properties:
-                  interval_seconds: {type: integer, description: The time between two samples of the last hour.}
+                  interval_seconds: {type: integer, description: The time between two points. It grows with `since`.}
                   time: {type: array, description: 'The times, in Unix seconds.', items: {type: integer}}
                   series:
                     type: object
                     properties:
+                      cpu_cores:
+                        type: array
+                        description: Seconds of processor time per second.
+                        items: {type: number, nullable: true}
+                      memory_bytes:
+                        type: array
+                        description: The endpoint's memory, without the kernel's page cache.
+                        items: {type: number, nullable: true}
+                      physical_bytes:
+                        type: array
+                        description: The size of the branch's own layer files.
+                        items: {type: number, nullable: true}
                       connections: {type: array, description: Client sessions., items: {type: number, nullable: true}}
                       active_connections:
                         type: array

@@ -110,6 +110,8 @@ void add_key_commands(CommandLine& line) {
                 "Create a restricted key, which can use only the expiring branches that it creates from this branch, "
                 "and cannot merge. The branch is given by name or ID.")
       .excludes("--read-only")
+      .flag("--metrics", key.is_metrics_only,
+            "Create a key for Prometheus, which can only read the metrics of the cluster.")
       .flag("--server-commands", key.runs_server_commands,
             "Let the key also run the operator's commands, such as 'helium endpoint' and 'helium user'. That is "
             "as powerful as a login on the server.")

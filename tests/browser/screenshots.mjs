@@ -119,6 +119,8 @@ const SCENES = {
   branch_menu: () => inShop('/branches').then(() => user.click(/^More actions/)),
   deleted_branches: () => inShop('/branches?deleted=show', 'old-experiment'),
   charts: () => inShop('/monitoring', 'Transactions per second'),
+  charts_14_days: () => inShop('/monitoring?period=14d', 'Processor time'),
+  usage: () => open('/usage', 'Running hours'),
   slow_queries: () => inShop('/monitoring?view=queries', 'Share of the time'),
   async sessions() {
     for (const id of [1, 2])

@@ -19,3 +19,4 @@ export type Operation = Schemas['Operation'];
 export type SqlAccess = ResponseOf<'/projects/{project_id}/branches/{branch_id}/sql_access'>;
 export type Address = NonNullable<SqlAccess['connection']>;
 export type History = ResponseOf<'/projects/{project_id}/branches/{branch_id}/history'>;
+export type UsagePage = ResponseOf<'/organizations/{org_id}/usage'>;

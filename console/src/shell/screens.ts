@@ -7,6 +7,7 @@ import {
   Cpu,
   Database,
   Diff,
+  Gauge,
   GitBranch,
   GitPullRequest,
   KeyRound,
@@ -76,6 +77,7 @@ export const SCREENS: Screen[] = [
     needsAdmin: true,
   },
   screen('Organization', '', 'Projects', LayoutGrid, () => import('../screens/projects/projects')),
+  screen('Organization', 'usage', 'Usage', Gauge, () => import('../screens/projects/usage')),
   screen('Organization', 'members', 'Members', Users, () => import('../screens/people/members')),
   {
     ...screen('Organization', 'audit-log', 'Audit log', ScrollText, () => import('../screens/people/audit_log')),

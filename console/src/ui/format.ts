@@ -12,6 +12,7 @@ export const formatCount = (count: number) => count.toLocaleString('en');
 export const formatCompact = (count: number) => compact.format(count);
 export const plural = (count: number, one: string, many = `${one}s`) =>
   `${formatCount(count)} ${count === 1 ? one : many}`;
+export const formatCores = (cores: number) => cores.toLocaleString('en', { maximumSignificantDigits: 2 });
 export const formatPercent = (ratio: number) => `${threeDigits.format(ratio * 100)}%`;
 
 /** Uses multiples of 1,024, as pg_size_pretty does. */

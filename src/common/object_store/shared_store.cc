@@ -132,7 +132,8 @@ StorageGrants grants_for_store(StoreLocation& location) {
     (void)make_dirs(location.text);
     // These are the first components of all keys (docs/formats/object_store.md).
     grants.shared_dirs.push_back(
-        {location.text, {".uploads", "audit", "claims", "control", "markers", "templates", "tenants", "wal"}});
+        {location.text,
+         {".uploads", "audit", "charts", "claims", "control", "markers", "templates", "tenants", "wal"}});
     return grants;
   }
   if (!location.s3.keys_file.empty()) {

@@ -52,12 +52,17 @@ Status create_key(state::Cluster& cluster, const KeyOptions& options) {
   if (options.runs_server_commands &&
       (options.is_read_only || !options.project.empty() || !options.branches_of.empty()))
     return fail(ErrorCode::kInvalid, "a key for server commands cannot be restricted");
+  if (options.is_metrics_only &&
+      (options.runs_server_commands || !options.project.empty() || !options.branches_of.empty()))
+    return fail(ErrorCode::kInvalid, "a key for metrics covers the whole cluster, and can do nothing else",
+                "Leave out --project, --branches-of and --server-commands.");
   control::ApiKey key{.name = options.name,
                       .is_read_only = options.is_read_only,
                       .project = options.project,
                       .belongs_to_cluster = true,
                       .branches_of = options.branches_of,
-                      .runs_server_commands = options.runs_server_commands};
+                      .runs_server_commands = options.runs_server_commands,
+                      .is_metrics_only = options.is_metrics_only};
   HELIUM_ASSIGN(key.expires_at, parse_key_expiry(options));
   // A restricted key always has a project. For other keys, no --project means all projects.
   if (!key.project.empty() || key.is_restricted()) {
@@ -69,7 +74,8 @@ Status create_key(state::Cluster& cluster, const KeyOptions& options) {
   }
   HELIUM_ASSIGN(const std::string text, control::create_api_key(cluster, key));
   log_key_command(cluster, "created", key);
-  print_progress("Created API key {} for {}. It is shown only once:", key.id, node::api_url(cluster.config));
+  print_progress("Created API key {} for {}. It is shown only once:", key.id,
+                 key.is_metrics_only ? "metrics" : node::api_url(cluster.config));
   print_line("{}", text);
   return {};
 }
@@ -85,14 +91,16 @@ Status list_keys(state::Cluster& cluster, bool as_json) {
                     {"name", key.name},
                     {"read_only", key.is_read_only},
                     {"server_commands", key.runs_server_commands},
+                    {"metrics", key.is_metrics_only},
                     {"project", key.project},
                     {"branches_of", key.branches_of},
                     {"created_at", format_time(key.created_at)},
-                    {"last_used_at", format_time(key.used_at)},
+                    {"last_used_at", key.is_metrics_only ? "unknown" : format_time(key.used_at)},
                     {"expires_at", format_time(key.expires_at)},
                     {"expired", key.has_expired(state::unix_millis())}});
   }
   const auto rights = [](const json& key) -> std::string {
+    if (key["metrics"] == true) return "metrics";
     if (key["branches_of"] != "") return "branches of " + key.value("branches_of", "");
     return key["read_only"] == true ? "read" : key["server_commands"] == true ? "server commands" : "all";
   };

@@ -211,10 +211,11 @@ Status revoke_replica(state::Cluster& cluster, const std::string& name);
 
 struct KeyOptions {
   std::string name, project, branches_of;
-  bool is_read_only = false, runs_server_commands = false;
+  bool is_read_only = false, runs_server_commands = false, is_metrics_only = false;
   std::string duration, time;  // When the key expires. At most one is set.
 };
-HELIUM_FIELDS(KeyOptions, name, project, branches_of, is_read_only, runs_server_commands, duration, time)
+HELIUM_FIELDS(KeyOptions, name, project, branches_of, is_read_only, runs_server_commands, is_metrics_only, duration,
+              time)
 Status create_key(state::Cluster& cluster, const KeyOptions& options);
 Status list_keys(state::Cluster& cluster, bool as_json);
 Status revoke_key(state::Cluster& cluster, const std::string& id);

@@ -67,6 +67,7 @@ Routes organization_routes();
 Routes sql_access_routes();
 Routes monitoring_routes();
 Routes storage_routes();
+Routes usage_routes();
 Routes cluster_routes();
 
 // Throws if both fields are present, or if the time is malformed.

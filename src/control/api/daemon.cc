@@ -24,7 +24,6 @@
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
 #include "control/api/console/site.h"
-#include "control/api/endpoint_metrics.h"
 #include "control/api/meters.h"
 #include "control/api/reconcilers.h"
 #include "control/controller/controller.h"
@@ -45,6 +44,7 @@
 #include "node/daemons/front.h"
 #include "control/features/verification/schedule.h"
 #include "control/features/verification/drill_worker.h"
+#include "control/api/monitoring/scraping.h"
 
 namespace helium::api {
 namespace {
@@ -173,7 +173,6 @@ Status serve_cluster(control::Engine& engine) {
   nodes::add_node_routes(status, engine, node_reports);
   nodes::RouteFeed route_feed(engine);
   route_feed.add_routes(status);
-  add_endpoint_metrics_routes(status, engine);
   election::add_leader_routes(status);
   const bool is_replica = state::etcd::is_replica(cluster.dir());
   HELIUM_TRY(election::start_election(cluster));
@@ -221,9 +220,9 @@ Status serve_cluster(control::Engine& engine) {
   http::Limits admin_limits = limits;  // Only the operator can open that socket.
   admin_limits.max_body_bytes = kLargeBodyBytesMax;
   ApiTls tls(engine);
-  HELIUM_ASSIGN(const auto api_server,
-                http::BasicServer::start(std::move(api_listener),
-                                         tls.secure(with_large_bodies("api", serve_api, check_large_body))));
+  http::BasicServer::Options api_options = with_large_bodies("api", serve_api, check_large_body);
+  api_options.handler = with_scraping(engine, api_options.handler);
+  HELIUM_ASSIGN(const auto api_server, http::BasicServer::start(std::move(api_listener), tls.secure(api_options)));
   HELIUM_ASSIGN(
       const auto wake_server,
       http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error, {}, {}, limits}));

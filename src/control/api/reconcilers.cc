@@ -13,6 +13,7 @@
 #include "control/features/jobs/computes.h"
 #include "control/features/merges/merge_runner.h"
 #include "control/nodes/node_api.h"
+#include "control/api/monitoring/sampler.h"
 
 namespace helium::api {
 namespace {
@@ -77,7 +78,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
   add("storage health", 5s, &HealthMeter::measure, make_shared<HealthMeter>(metrics));
-  add("charts", kSampleInterval, [&engine](state::Cluster& cluster) { sample_running_endpoints(cluster, engine); });
+  add_chart_reconcilers(engine);
   add("compute units", 1s, [](state::Cluster& cluster) { control::unit_meter().measure(cluster); });
   add("audit log upload", 60s, upload_audit_log);
   add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));

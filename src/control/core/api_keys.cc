@@ -22,6 +22,8 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   if (!key.user.empty()) out["user"] = key.user;
   if (!key.organization.empty()) out["organization"] = key.organization;
   if (key.runs_server_commands) out["runs_server_commands"] = true;
+  // A reader that ignores `is_metrics_only` must find a read-only key of no project.
+  if (key.is_metrics_only) out.update({{"is_metrics_only", true}, {"is_read_only", true}, {"project", "metrics"}});
   if (!key.is_restricted()) return;
   // A reader that ignores `branches_of` must find no project, instead of granting the whole project.
   out["project"] = "restricted";
@@ -37,6 +39,8 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   key.source_key = in.value("source_key", int64_t{0});
   key.source_user = in.value("source_user", "");
   key.runs_server_commands = in.value("runs_server_commands", false);
+  key.is_metrics_only = in.value("is_metrics_only", false);
+  if (key.is_metrics_only) key.project.clear();
   key.user = in.value("user", "");
   key.organization = in.value("organization", "");
   key.belongs_to_cluster = key.user.empty() && key.organization.empty();  // create_api_key() has checked that.
@@ -131,6 +135,7 @@ Result<ApiKey> authenticate(const state::Cluster& cluster, std::string_view secr
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   HELIUM_ASSIGN(const bool has_source, has_valid_source(cluster, key));
   if (!has_source || was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the API key was revoked");
+  if (key.is_metrics_only) return key;  // A scrape must not wait for a commit, which needs a leader and a disk.
   if (const state::UnixMillis now = state::unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
         // Record the key's use. Errors are ignored, so that authentication still works on a full disk.

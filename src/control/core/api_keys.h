@@ -27,6 +27,7 @@ struct ApiKey {
   int64_t source_key = 0;
   std::string source_user{};
   bool runs_server_commands = false;  // Only a command can create such a key. See Permission::kServerCommand.
+  bool is_metrics_only = false;       // The key can scrape metrics, and the API refuses it. Its use is not recorded.
 
   bool is_restricted() const { return !branches_of.empty(); }
   bool has_expired(state::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }

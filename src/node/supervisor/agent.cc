@@ -14,6 +14,7 @@
 #include "node/supervisor/reporter.h"
 #include "node/supervisor/supervisor.h"
 #include "node/supervisor/takeover_route.h"
+#include "node/daemons/daemon_metrics.h"
 
 namespace helium::supervisor {
 namespace {
@@ -49,6 +50,7 @@ Status serve_node() {
   };
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   add_takeover_route(server);
+  node::add_daemon_metrics_route(server, cluster);
   const std::vector<PeriodicTask> compute_tasks = add_compute_routes(server, cluster);
   HELIUM_TRY(server.start(node::node_agent_address(cluster, *own)));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});

@@ -6,7 +6,6 @@ import os
 import pathlib
 import shutil
 import subprocess
-import urllib.request
 
 import psycopg
 import pytest
@@ -146,12 +145,6 @@ def tcp_listeners(pids):
     return found
 
 
-def scrape(cluster, path):
-    """Requests a path from the control plane's metrics port, without a token."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.api_port + 1}{path}", timeout=60) as response:
-        return response.read().decode()
-
-
 def test_the_endpoints_of_the_api_need_no_tcp_ports(api):
     cluster, main = api.cluster, api.project()
     name = main.endpoint_id
@@ -159,9 +152,6 @@ def test_the_endpoints_of_the_api_need_no_tcp_ports(api):
     assert tcp_listeners([main.agent_pid(), main.agent("GET", "/v1/status")["postgres_pid"]]) == []
     assert len(tcp_listeners([cluster.pid("pageserver")])) == 2, "the check can find a listener"
     assert "helium_compute_" in main.agent("GET", "/metrics")
-    (target,) = (each for each in json.loads(scrape(cluster, "/metrics/endpoints")) if each["labels"]["endpoint"] == name)
-    assert target["targets"] == [f"127.0.0.1:{cluster.api_port + 1}"] and target["labels"]["project"] == main.project_id
-    assert "\nhelium_compute_up 1\n" in scrape(cluster, target["labels"]["__metrics_path__"])
     assert cluster.helium("psql", name, "-d", "neondb", "-Atc", "TABLE t") == "7\n"
     with psycopg.connect(cluster.helium("connection-string", name, "-d", "neondb").strip()) as session:
         assert session.execute("TABLE t").fetchall() == [(7,)]

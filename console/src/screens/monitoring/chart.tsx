@@ -23,6 +23,16 @@ export interface ChartDefinition {
 
 const HEIGHT = 150;
 const COLORS = ['--blue', '--glow'];
+const DAY_SECONDS = 24 * 3600;
+
+const formatMinute = (time: number) => formatTime(time * 1000).slice(11, 16);
+const formatDay = (time: number) => new Date(time * 1000).toLocaleDateString('en', { month: 'short', day: 'numeric' });
+
+/** Returns the indexes of the values between two gaps, which no line shows. */
+function isolatedPoints(plot: uPlot, series: number) {
+  const isKnown = Array.from(plot.data[series]!, (value) => value !== null);
+  return isKnown.flatMap((known, index) => (known && !isKnown[index - 1] && !isKnown[index + 1] ? [index] : []));
+}
 
 function optionsFor(
   { series, format, max, steps }: ChartDefinition,
@@ -50,9 +60,22 @@ function optionsFor(
         ...axis,
         size: 28,
         space: 70,
-        incrs: [60, 120, 300, 600, 1800, 3600, 7200, 21600],
+        incrs: [
+          60,
+          120,
+          300,
+          600,
+          1800,
+          3600,
+          7200,
+          21600,
+          DAY_SECONDS,
+          2 * DAY_SECONDS,
+          4 * DAY_SECONDS,
+          7 * DAY_SECONDS,
+        ],
         grid: { show: false },
-        values: (_plot, times) => times.map((time) => formatTime(time * 1000).slice(11, 16)),
+        values: (_plot, times) => times.map(seconds > DAY_SECONDS ? formatDay : formatMinute),
       },
       {
         ...axis,
@@ -68,7 +91,7 @@ function optionsFor(
         stroke: color(COLORS[index]!),
         fill: `${color(COLORS[index]!)}1c`,
         width: 1.5,
-        points: { show: false },
+        points: { show: false, size: 4, fill: color(COLORS[index]!), filter: isolatedPoints },
       })),
     ],
     hooks: { setCursor: [(plot) => onHover(plot.cursor.idx ?? undefined)] },
@@ -107,7 +130,9 @@ export function Chart({
         <h2 className="grow">
           {definition.title}{' '}
           {hovered !== undefined && (
-            <span className="dim small">{formatTime((metrics.time[hovered] ?? 0) * 1000).slice(11)}</span>
+            <span className="dim small">
+              {formatTime((metrics.time[hovered] ?? 0) * 1000).slice(seconds > DAY_SECONDS ? 0 : 11)}
+            </span>
           )}
         </h2>
         {Object.values(definition.series).map((label, index) => {

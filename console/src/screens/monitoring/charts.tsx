@@ -2,7 +2,7 @@ import { SegmentedControl } from '@mantine/core';
 import { keepPreviousData } from '@tanstack/react-query';
 import { REFRESH_MS, endpointPath, useApi } from '../../api/queries';
 import type { Endpoint } from '../../api/types';
-import { formatBytes, formatCompact, formatPercent } from '../../ui/format';
+import { formatBytes, formatCompact, formatCores, formatPercent } from '../../ui/format';
 import { Loaded } from '../../ui/states';
 import { useChoice } from '../../ui/url';
 import { Chart, type ChartDefinition, type Metrics } from './chart';
@@ -12,10 +12,20 @@ const PERIODS = [
   { value: '1h', label: '1 h', seconds: 3600 },
   { value: '6h', label: '6 h', seconds: 6 * 3600 },
   { value: '24h', label: '24 h', seconds: 24 * 3600 },
+  { value: '7d', label: '7 days', seconds: 7 * 24 * 3600 },
+  { value: '14d', label: '14 days', seconds: 14 * 24 * 3600 },
 ];
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent);
 
 const CHARTS: ChartDefinition[] = [
+  { title: 'Processor time', format: formatCores, series: { cpu_cores: 'Cores' } },
+  { title: 'Memory', format: formatBytes, steps: POWERS_OF_TWO, series: { memory_bytes: 'Used' } },
+  {
+    title: 'Storage',
+    format: formatBytes,
+    steps: POWERS_OF_TWO,
+    series: { logical_bytes: 'Size of the databases', physical_bytes: 'Stored' },
+  },
   { title: 'Connections', format: formatCompact, series: { connections: 'Open', active_connections: 'Active' } },
   {
     title: 'Transactions per second',
@@ -30,7 +40,6 @@ const CHARTS: ChartDefinition[] = [
   },
   { title: 'Rows written per second', format: formatCompact, series: { rows_written_per_second: 'Rows' } },
   { title: 'Lag', format: formatBytes, steps: POWERS_OF_TWO, series: { lag_bytes: 'WAL' } },
-  { title: 'Storage', format: formatBytes, steps: POWERS_OF_TWO, series: { logical_bytes: 'Size of the databases' } },
 ];
 
 export function Charts({ endpoint }: { endpoint: Endpoint }) {
@@ -46,7 +55,9 @@ export function Charts({ endpoint }: { endpoint: Endpoint }) {
   return (
     <>
       <div className="row">
-        <span className="grow dim">A gap means that the endpoint was suspended. This page does not keep it awake.</span>
+        <span className="grow dim">
+          In a gap, the endpoint was suspended or could not be measured. This page does not keep it awake.
+        </span>
         <SegmentedControl size="xs" aria-label="Period" data={PERIODS} value={period} onChange={setPeriod} />
       </div>
       <Loaded query={query}>

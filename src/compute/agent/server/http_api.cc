@@ -15,6 +15,8 @@
 #include "compute/agent/pages/verify.h"
 #include "compute/vfs/eviction/eviction.h"
 #include "common/base/text/json.h"
+#include "compute/agent/server/process_usage.h"
+#include <unistd.h>
 
 namespace helium::agent {
 namespace {
@@ -382,6 +384,11 @@ Result<std::string> read_all_counters(const Compute& compute, PgConnection& conn
   json counters = try_parse_json(text);
   const std::shared_ptr<ComputeRun> compute_run = compute.current_run();
   if (!counters.is_object() || !compute_run || compute_run->cache() == nullptr) return text;
+  std::vector<pid_t> pids = counters.value("pids", std::vector<pid_t>());
+  counters.erase("pids");
+  pids.insert(pids.begin(), {::getpid(), compute.state().postgres_pid});
+  const ProcessUsage usage = measure_processes(pids);
+  counters.update({{"cpu_seconds", usage.cpu_seconds}, {"memory_bytes", usage.memory_bytes}});
   const vfs::CacheMetrics cache = compute_run->cache()->metrics();
   counters.update({{"cache_hits", cache.hits}, {"cache_misses", cache.misses}});
   if (const auto* replica = dynamic_cast<const ReplicaWal*>(&compute_run->role())) {

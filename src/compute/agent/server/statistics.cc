@@ -9,7 +9,8 @@ namespace {
 
 constexpr const char* kCountersQuery = R"(
   SELECT row_to_json(c) FROM (
-    SELECT floor(extract(epoch FROM pg_postmaster_start_time()) * 1000) AS started_at, a.*, d.*
+    SELECT floor(extract(epoch FROM pg_postmaster_start_time()) * 1000) AS started_at, a.*, d.*,
+           ARRAY(SELECT pid FROM pg_stat_activity) AS pids
     FROM (SELECT count(*) AS connections, count(*) FILTER (WHERE state = 'active') AS active_connections
           FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()) a,
          (SELECT sum(xact_commit) AS commits, sum(xact_rollback) AS rollbacks,

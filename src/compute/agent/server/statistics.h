@@ -11,7 +11,8 @@
 
 namespace helium::agent {
 
-// Returns the number of connections, and the counters of all databases together.
+// Returns the number of connections, the `pids` of the postmaster's children, and the counters of all databases
+// together.
 Result<std::string> read_counters(PgConnection& connection);
 // Returns up to 500 client sessions and up to 500 locks.
 Result<std::string> read_sessions(PgConnection& connection);

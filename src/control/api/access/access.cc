@@ -22,11 +22,13 @@ people::User load_caller(const state::Cluster& cluster, const std::string& id) {
 }
 
 control::ApiKey authenticate_key(const state::Cluster& cluster, const http::Request& request) {
-  const std::string header = request.header("authorization");
-  const bool is_bearer = strncasecmp(header.c_str(), "Bearer ", 7) == 0;
-  Result<control::ApiKey> key = control::authenticate(cluster, is_bearer ? header.substr(7) : "", request.peer);
+  const std::string secret = bearer_secret(request);
+  Result<control::ApiKey> key = control::authenticate(cluster, secret, request.peer);
+  if (key && key->is_metrics_only)
+    reject_request(kPermissionDenied, "this API key can only read metrics",
+                   "Use a key that was created without --metrics.");
   if (key || key.error().code != ErrorCode::kNotFound) return or_throw(std::move(key));
-  if (is_bearer)
+  if (!secret.empty())
     reject_request(kUnauthenticated, "this API key is unknown or was revoked",
                    "Ask the server's operator for a new key.");
   reject_request(kUnauthenticated, "the request has no API key", "Send one in the header 'Authorization: Bearer KEY'.");
@@ -102,6 +104,11 @@ void set_cookie(Call& call, std::string_view purpose, const std::string& value, 
       "Set-Cookie",
       fmt::format("{}={}; Path=/api/; Max-Age={}; HttpOnly; SameSite=Strict{}", cookie_name(call.cluster, purpose),
                   value, max_age_seconds, call.caller.console_origin.starts_with("https:") ? "; Secure" : ""));
+}
+
+std::string bearer_secret(const http::Request& request) {
+  const std::string header = request.header("authorization");
+  return strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "";
 }
 
 }  // namespace helium::api

@@ -28,4 +28,7 @@ std::string choose_organization(const Call& call, const Input& requested);
 std::string read_cookie(const state::Cluster& cluster, const std::string& cookie_header, std::string_view purpose);
 void set_cookie(Call& call, std::string_view purpose, const std::string& value, int64_t max_age_seconds);
 
+// Returns the key in the header "Authorization: Bearer KEY", or an empty string.
+std::string bearer_secret(const http::Request& request);
+
 }  // namespace helium::api
