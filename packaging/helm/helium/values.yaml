@@ -44,6 +44,14 @@ service:
   port: 4432
   annotations: {}
 
+monitoring:
+  enabled: false  # Creates the Service RELEASE-metrics for Prometheus.
+  namespace: ""  # The namespace of Prometheus. The default is that of the release.
+  scrapeConfig:  # For the Prometheus Operator.
+    secret: ""  # A Secret with the entries key and ca.crt. Without it, the chart creates no ScrapeConfig.
+    serverName: localhost
+    labels: {}
+
 serviceAccount:
   annotations: {}
 

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 import yaml
 
-from harness import kubernetes
+from harness import conda, kubernetes
 from harness.cluster import ROOT, wait_until
 from s3_server import S3Server
 from test_guides import KUBERNETES, matches, parse
@@ -145,6 +145,21 @@ def test_the_chart_refuses_wrong_values():
     assert "replica" in error_for(*BUCKET, "--set", "pools.main.replica=3")
     assert "1, 3 or 5" in error_for(*BUCKET, "--set", "pools.main.replicas=2")
     assert "Only the pool 'main'" in error_for(*BUCKET, "--set", "pools.more.roles={control}", "--set", "pools.more.replicas=1")
+
+
+@pytest.mark.long
+def test_the_chart_opens_the_metrics_to_prometheus():
+    helm = conda.install("helm-4.2", "kubernetes-helm=4.2") / "helm"
+    values = "monitoring.enabled=true,monitoring.namespace=watchers,monitoring.scrapeConfig.secret=s,monitoring.scrapeConfig.labels.team=db"
+    rendered = subprocess.check_output([helm, "template", "helium", CHART, *BUCKET, "--set", values])
+    specs = {(each["kind"], each["metadata"]["name"]): each.get("spec") for each in yaml.safe_load_all(rendered) if each}
+    service, rule = specs["Service", "helium-metrics"], specs["NetworkPolicy", "helium"]["ingress"][-1]
+    assert service["selector"].items() <= specs["StatefulSet", "helium-main"]["template"]["metadata"]["labels"].items()
+    assert "watchers" in str(rule["from"]) and rule["ports"] == [{"port": service["ports"][0]["port"]}]
+    (discovery,) = specs["ScrapeConfig", "helium"]["httpSDConfigs"]
+    assert discovery["url"] == "https://helium-metrics.default.svc.cluster.local:7480/metrics/targets"
+    assert discovery["authorization"]["credentials"]["name"] == "s"
+    assert b"7480" not in subprocess.check_output([helm, "template", "helium", CHART, *BUCKET])
 
 
 def test_the_values_match_their_schema_and_their_reference_page():

@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy }}
-# Only the proxy's port is open to pods that are not nodes of this cluster.
+# Only the proxy's port is open to pods that are not nodes of this cluster. Prometheus also gets the API's port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -18,4 +18,12 @@ spec:
               {{- include "helium.selector" . | nindent 14 }}
     - ports:
         - port: proxy
+    {{- if .Values.monitoring.enabled }}
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: {{ .Values.monitoring.namespace | default .Release.Namespace | quote }}
+      ports:
+        - port: 7480
+    {{- end }}
 {{- end }}
