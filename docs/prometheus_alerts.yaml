@@ -2,6 +2,34 @@
 groups:
   - name: helium
     rules:
+      - alert: HeliumCriticalFinding
+        expr: helium_control_findings{level="critical"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Clients fail: {{ $labels.id }} {{ $labels.node }}. Run 'helium doctor'."
+      - alert: HeliumProblem
+        expr: helium_control_findings{level="problem"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "There is a problem: {{ $labels.id }} {{ $labels.node }}. Run 'helium doctor'."
+      - alert: HeliumOutageAhead
+        expr: helium_control_findings{id=~"zone_loss_unsafe|disk_low|certificate_expiring|slot_holds_wal|backup_unverified"} > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Act before this causes an outage: {{ $labels.id }} {{ $labels.node }}. Run 'helium doctor'."
+      - alert: HeliumControlPlaneDown
+        expr: up{job="helium",component="control"} == 0 or absent(up{job="helium",component="control"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A control plane does not respond, so other alerts may be missing."
       - alert: HeliumCommitsWait
         expr: helium_control_branch_wal_quorum == 0
         for: 1m

@@ -3747,35 +3747,33 @@ paths:
                         timelines: {type: integer, description: The number of branches whose WAL it stores.}
                         tenants: {type: integer, description: The number of projects whose pages it serves.}
                         endpoints: {type: integer, description: The number of endpoints that run on it.}
-                  node_findings:
+                  findings:
                     type: array
-                    description: The violated placement rules, and other findings about the nodes.
+                    description: Up to 200 findings, the most urgent first.
                     items:
                       type: object
                       properties:
-                        is_problem: {type: boolean, description: False for a warning.}
-                        text: {type: string, description: 'What is wrong, and what to do.'}
+                        id: {type: string, description: The kind of finding.}
+                        severity: {type: string, enum: [problem, warning], description: A problem needs action.}
+                        is_critical: {type: boolean, description: True for a problem that makes clients fail now.}
+                        message: {type: string, description: What is wrong.}
+                        effect: {type: string, description: What users notice.}
+                        runbook: {type: string, description: The section of the documentation that says what to do.}
+                        node: {type: string, description: 'The node, or empty.'}
+                        project_id: {type: string, description: 'The project, or empty.'}
+                        branch_id: {type: string, description: 'The branch, or empty.'}
+                        branch_name: {type: string, description: Its name.}
+                        wal_copies: {type: integer, nullable: true, description: Its copies of WAL.}
                   redundancy:
                     type: object
                     properties:
                       target_copies:
                         type: integer
                         description: The number of copies of WAL that a branch should have.
+                      copies: {type: integer, description: The lowest number of copies that any branch has.}
+                      disks: {type: integer, description: The number of disks that those copies are on at most.}
                       branches: {type: integer, description: The number of branches.}
                       branches_with_wal: {type: integer, description: The number of branches that were written to.}
-                      findings:
-                        type: array
-                        description: Up to 200 findings.
-                        items:
-                          type: object
-                          properties:
-                            project_id: {type: string, description: The project.}
-                            branch_id: {type: string, description: The branch.}
-                            branch_name: {type: string, description: Its name.}
-                            wal_copies: {type: integer, description: Its copies of WAL.}
-                            kind: {type: string, description: A short label.}
-                            is_problem: {type: boolean, description: False for a warning.}
-                            text: {type: string, description: 'What is wrong, and what to do.'}
                   recovery_point:
                     type: object
                     properties:

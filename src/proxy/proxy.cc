@@ -24,6 +24,8 @@
 #include "proxy/handover.h"
 #include "proxy/session/cancel_request.h"
 #include "proxy/session/connection.h"
+#include <future>
+#include "proxy/routing/relay_request.h"
 
 namespace helium::proxy {
 namespace {
@@ -86,6 +88,23 @@ void run_on_detached_thread(asio::io_context& io) {
   }).detach();
 }
 
+// Keeps Shared::is_ready current. It tolerates a restart of the relay, and a lease that is renewed a little late.
+Task<> watch_readiness(Worker& worker) {
+  constexpr std::chrono::seconds kTolerance{3};
+  wire::RelayRequest request;
+  request.kind = wire::RelayKind::kReady;
+  int failures = 0;
+  for (Clock::time_point ready_at = Clock::now();;) {
+    const Clock::time_point deadline = Clock::now() + kTolerance;
+    const wire::RelayResponse response = co_await call_relay(worker.io, worker.shared.directory, request, deadline);
+    failures = response.is_ok() ? 0 : std::min(failures + 1, 2);
+    if (response.is_ok()) ready_at = Clock::now();
+    worker.shared.is_ready = failures < 2 || Clock::now() - ready_at < kTolerance;
+    const std::chrono::milliseconds pause(response.is_ok() ? 1000 : 100);
+    co_await sleep_for(pause);
+  }
+}
+
 // The main thread, which accepts clients and handles signals and the handover.
 class Proxy {
  public:
@@ -94,6 +113,12 @@ class Proxy {
 
   Status serve_http() {
     http_.emplace(shared_.metrics.registry);
+    http_->route_without_token("GET", "/v1/ready", [this](const http::Request&) {
+      wait_for_workers();
+      if (shared_.is_ready) return http::Response{200, "{}"};
+      return http::error_response(
+          {ErrorCode::kUnavailable, "it refuses clients, because its node is cut off or its relay does not respond"});
+    });
     http_->set_status([this] {
       return fmt::format(R"({{"status":"running","pid":{},"connections":{}}})", ::getpid(),
                          shared_.metrics.connections.Value());
@@ -108,11 +133,14 @@ class Proxy {
     run_on_detached_thread(parsing_);
     while (workers_.size() < options_.threads)
       run_on_detached_thread(workers_.emplace_back(shared_, workers_, hashing_, parsing_).io);
+    has_workers_ = true;
+    if (options_.uses_relay) spawn(workers_.front().io, watch_readiness(workers_.front()));
     send_handover_message(listeners_.predecessor, kTakenMessage);
     notify_ready();
     log::info("proxy started",
               {{"listen", to_string(options_.address)}, {"domain", options_.domain}, {"pid", ::getpid()}});
     while (stop_reason_.empty()) {
+      follow_readiness();
       handle_events();
       truncate_log_if_full();  // Unauthenticated clients can make the log grow, because each refusal is logged.
       if (struct stat status{}; ::fstat(dir.get(), &status) == 0 && status.st_nlink == 0)
@@ -132,15 +160,40 @@ class Proxy {
   }
 
  private:
+  // Blocks for as long as a worker hangs, so that helium_node restarts the process.
+  void wait_for_workers() {
+    if (!has_workers_) return;
+    for (Worker& worker : workers_) {
+      const auto has_run = std::make_shared<std::promise<void>>();
+      asio::post(worker.io, [has_run] { has_run->set_value(); });
+      has_run->get_future().wait();
+    }
+  }
+
+  // Makes the kernel refuse connections while the proxy is not ready. All drivers and load balancers then try the next
+  // host, whereas libpq gives up if an accepted connection is closed. The sockets keep their ports.
+  void follow_readiness() {
+    const bool is_ready = shared_.is_ready;
+    if (successor_ || is_ready == is_listening_) return;
+    for (const Fd* listener : {&listeners_.clients, &listeners_.https}) {
+      if (!is_ready)
+        ::shutdown(listener->get(), SHUT_RD);
+      else if (*listener && ::listen(listener->get(), SOMAXCONN) != 0)
+        return;
+    }
+    if (!is_ready) log::info("refusing clients, because the node is cut off or its relay does not respond");
+    is_listening_ = is_ready;
+  }
+
   void handle_events() {
     constexpr int kPollTimeoutMs = 500;
     pollfd fds[] = {{signals_.get(), POLLIN, 0},
-                    {listeners_.clients.get(), POLLIN, 0},
+                    {is_listening_ ? listeners_.clients.get() : -1, POLLIN, 0},
                     {successor_ ? successor_.get() : listeners_.successors.get(), POLLIN, 0},
                     {has_predecessor_ ? listeners_.predecessor.get() : -1, POLLIN, 0},
-                    {listeners_.https.get(), POLLIN, 0},
+                    {is_listening_ ? listeners_.https.get() : -1, POLLIN, 0},
                     {listeners_.cancel_keys.get(), POLLIN, 0}};
-    if (::poll(fds, std::size(fds), kPollTimeoutMs) <= 0) return;
+    if (::poll(fds, std::size(fds), is_listening_ ? kPollTimeoutMs : kPollTimeoutMs / 10) <= 0) return;
     if (fds[0].revents != 0) stop_reason_ = "received a stop signal";
     // The successor's message comes first, so that a client that connects after a restart reaches the new proxy.
     if (fds[2].revents != 0) successor_ ? handle_successor_message() : accept_successor();
@@ -203,6 +256,8 @@ class Proxy {
   std::optional<http::Server> http_;
   asio::io_context hashing_{1}, parsing_{1};
   std::deque<Worker> workers_;
+  std::atomic<bool> has_workers_ = false;
+  bool is_listening_ = false;  // The predecessor may have been refusing connections.
   uint64_t accepted_ = 0;
   AcceptBackoff backoff_;
   // True while the proxy that this one replaced is still running. Cancel requests for that proxy's sessions reach it

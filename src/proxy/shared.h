@@ -36,6 +36,7 @@ struct Shared {
   MemoryBudget message_memory{size_t{limits.statement_megabytes} << 20};  // incomplete messages of pooled clients
   CancelKeys cancel_keys;
   Metrics metrics;
+  std::atomic<bool> is_ready = true;      // false while the node is cut off, or its relay does not respond
   std::atomic<bool> is_draining = false;  // a new proxy has taken over
 
   std::chrono::seconds login_timeout() const { return std::chrono::seconds(limits.login_seconds); }

@@ -15,6 +15,11 @@ from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
 
 
+# Many tests stop a process to hold the cluster in one state, and need it to stay stopped. The tests of hung processes, and
+# most on several hosts, turn the detection on again.
+os.environ["HELIUM_HANG_TIMEOUT_SECONDS"] = "0"
+
+
 @pytest.fixture
 def temp_dir():
     """A directory for one cluster."""

@@ -14,6 +14,7 @@
 #include "common/auth/random.h"
 #include "common/auth/scram.h"
 #include "common/io/durable_file.h"
+#include <atomic>
 
 namespace helium::auth {
 namespace {
@@ -48,7 +49,10 @@ Result<Keyring> Keyring::lock(const fs::path& dir) {
     if (std::chrono::steady_clock::now() > deadline)
       return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for the lock on '{}'", dir.string()),
                   "Another helium command holds the lock. Wait for it to finish, or stop it.");
-    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    // All threads together poll once a millisecond. More would take the processor from the holder.
+    static std::atomic<int> waiters = 0;
+    std::this_thread::sleep_for(std::chrono::milliseconds(++waiters));
+    --waiters;
   }
   return Keyring(dir, std::move(lock));
 }

@@ -21,6 +21,8 @@
 #include "common/io/durable_file.h"
 #include "common/wire/unclean_stop.h"
 #include "compute/agent/postgres/process_memory_limit.h"
+#include "compute/agent/saved_state/subscriptions.h"
+#include "compute/agent/wal/primary_wal.h"
 
 namespace helium::agent {
 namespace {
@@ -33,6 +35,7 @@ constexpr milliseconds kStorageCheckInterval{500};
 constexpr milliseconds kImmediateStopTimeout{2000};
 constexpr Backoff kRestartBackoff{milliseconds(50), milliseconds(10000)};
 constexpr milliseconds kStableRunTime{30000};  // A run that lasts this long resets the backoff.
+constexpr milliseconds kShortRunTime{5000};
 constexpr size_t kLogLinesShown = 8;
 constexpr int kFailuresBeforeDisablingSettings = 2;
 
@@ -175,6 +178,46 @@ void Compute::watch_storage() {
                {"ms", static_cast<uint64_t>(event.duration.count())}});
   }
   current_run()->run_periodic_checks(now);
+  update_waits(now);
+}
+
+void Compute::update_waits(Clock::time_point now) {
+  const auto seconds = [](Clock::duration time) { return static_cast<uint32_t>(time / std::chrono::seconds(1)); };
+  // A read that waits for ingest makes progress while the pageserver does.
+  if (const PrimaryWal* primary = current_run()->primary();
+      ready_ && primary != nullptr && primary->throttle() != nullptr) {
+    const Lsn ingested = primary->throttle()->pressure().positions[kReceivedLag];
+    if (std::exchange(ingested_lsn_, ingested) != ingested && ingested < primary->commit_lsn()) ingested_at_ = now;
+  }
+  if (ready_ && now - ready_at_ > kShortRunTime) short_runs_ = 0;
+  const MutexLock lock(mutex_);
+  state_.waits = {
+      seconds(storage_watch_.stalled_for(now, StorageWait::Delays::kCommits)),
+      std::min(seconds(storage_watch_.stalled_for(now, StorageWait::Delays::kPages)), seconds(now - ingested_at_)),
+      short_runs_ >= (ready_ || options_.spec.mode != EndpointMode::kPrimary ? 3 : 1) ? seconds(now - first_crash_at_)
+      : hung_for_ > 2 * kIdlePoll                                                     ? seconds(hung_for_)
+                                                                                      : 0};
+}
+
+void Compute::watch_postgres(PostmasterWatch& watch, pid_t pid) {
+  if (!ready_ || stop_sent_ != StopMode::kNone ||
+      Clock::now() - std::max(postgres_checked_at_, run_started_) < kIdlePoll)
+    return;
+  postgres_checked_at_ = Clock::now();
+  record_subscriptions();
+  if (process::hang_timeout() == milliseconds(0) || (hung_for_ = watch.check()) < process::hang_timeout()) return;
+  log::warn("killing PostgreSQL, because one of its processes hangs");
+  hung_for_ = {};
+  ::kill(pid, SIGKILL);
+}
+
+void Compute::record_subscriptions() {
+  const std::shared_ptr<ComputeRun> current = current_run();
+  if (!ready_ || current->primary() == nullptr || state().may_have_subscriptions) return;
+  if (!may_have_subscriptions(kPgdata, current->cache()->inspector()) || !write_durable(wire::kSubscriberFile, {}))
+    return;
+  const MutexLock lock(mutex_);
+  state_.may_have_subscriptions = true;
 }
 
 int Compute::run() {
@@ -187,6 +230,9 @@ int Compute::run() {
       continue;
     }
     if (outcome != Outcome::kCrashed) break;
+    ready_ = false;
+    hung_for_ = {};
+    if (short_runs_++ == 0) first_crash_at_ = Clock::now();
     consecutive_crashes = Clock::now() - run_started_ > kStableRunTime ? 1 : consecutive_crashes + 1;
     {
       const MutexLock lock(mutex_);
@@ -294,6 +340,7 @@ bool Compute::wait_backoff(uint64_t consecutive_crashes) {
   while (stop_.load() == StopMode::kNone) {
     const auto remaining = std::chrono::duration_cast<milliseconds>(until - Clock::now());
     if (remaining.count() <= 0) return true;
+    update_waits(Clock::now());
     wait_for_event(std::min(remaining, kIdlePoll));
   }
   return false;
@@ -408,6 +455,7 @@ void Compute::check_readiness() {
   current_run()->prewarm();
   ready_ = true;
   was_ready_ = true;
+  ready_at_ = Clock::now();
   failed_starts_ = 0;
   failed_without_auto_conf_ = false;
   const bool started_without_auto_conf = std::exchange(auto_conf_disabled_, false);
@@ -448,6 +496,7 @@ void Compute::advance_stop(pid_t pid) {
   const StopMode requested = stop_.load();
   if (requested > stop_sent_) {
     note_stop_progress(Clock::now());
+    record_subscriptions();
     set_status(ComputeStatus::kStopping);
     if (current_run()->primary() != nullptr) write_unclean_stop_file("compute_ctl exited before the stop was complete");
     stop_sent_ = requested;
@@ -476,9 +525,11 @@ void Compute::advance_stop(pid_t pid) {
 Compute::Outcome Compute::supervise(pid_t pid) {
   const std::shared_ptr<ComputeRun> current = current_run();
   ProcessMemoryLimit memory_limit(options_.spec.memory_limit_file, pid);
+  PostmasterWatch postmaster(pid, options_.spec.pg_address.port);
   while (true) {
     memory_limit.update();
     advance_stop(pid);
+    watch_postgres(postmaster, pid);
     watch_storage();
     if (current->fenced() || current->needs_restart()) ::kill(pid, SIGKILL);
     if (const std::optional<int> status = reap(pid)) {

@@ -26,6 +26,8 @@
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/postgres/fast_stop.h"
 #include "common/io/fd.h"
+#include "common/wire/agent_heartbeat.h"
+#include "compute/agent/postgres/postmaster_watch.h"
 
 namespace helium::agent {
 
@@ -81,6 +83,8 @@ class Compute {
     std::vector<std::string> notices;  // Warnings for the user about a successful start, one line each.
     std::chrono::steady_clock::time_point stop_progress_at;  // when a stop last made progress
     std::string unclean_stop;                                // why the stop was not clean; empty if it was
+    wire::EndpointHealth waits;                              // Only its three waiting times are set.
+    bool may_have_subscriptions = false;
   };
   State state() const;
   // Returns true if any run was elected by a majority of the safekeepers. From that moment, the timeline's previous
@@ -114,6 +118,9 @@ class Compute {
   void wake();
   void stop_cleaner();
   void watch_storage();
+  void watch_postgres(PostmasterWatch& watch, pid_t pid);
+  void update_waits(std::chrono::steady_clock::time_point now);
+  void record_subscriptions();
   bool wait_backoff(uint64_t consecutive_crashes);
   bool retry_start_for_saved_settings();
   void reenable_saved_settings();
@@ -144,7 +151,12 @@ class Compute {
   // The safekeepers, terms and commit LSN that the previous run last knew. They may be newer than the spec.
   RestartState restart_state_;
   StorageWatch storage_watch_;
-  std::chrono::steady_clock::time_point storage_checked_at_;
+  std::chrono::steady_clock::time_point storage_checked_at_, postgres_checked_at_;
+  Lsn ingested_lsn_;
+  std::chrono::steady_clock::time_point ingested_at_;  // When the pageserver last made progress.
+  std::chrono::milliseconds hung_for_{0};
+  unsigned short_runs_ = 0;  // The runs in a row that have crashed within seconds.
+  std::chrono::steady_clock::time_point first_crash_at_, ready_at_;
   std::thread cleaner_;  // Removes the files of earlier runs.
   std::atomic<bool> cleaner_stop_{false};
 

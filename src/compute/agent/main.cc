@@ -271,8 +271,9 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
 
   log::limit_waits_for_disk();
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
-  const Heartbeat heartbeat(compute);
   SuspendController suspend_controller(compute, size.spec_digest);
+  const DatabaseChecks database_checks(compute, suspend_controller.session());
+  const Heartbeat heartbeat(compute, database_checks);
   HELIUM_TRY(suspend_controller.start());
   http::Server server(make_metrics(compute));
   add_routes(server, compute, suspend_controller);

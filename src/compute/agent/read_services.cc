@@ -83,7 +83,7 @@ std::vector<StorageWait> ReadServices::waits() const {
     const std::string waiters = describe_waiters(cache.waits, vfs::WaitKind::kPage);
     waits.push_back({"a page",
                      fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->reason, waiters),
-                     oldest->id});
+                     oldest->id, StorageWait::Delays::kPages});
   }
   if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kDiskSpace, &vfs::ProcessWait::kind);
       oldest != cache.waits.end()) {

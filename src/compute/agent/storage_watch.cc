@@ -38,4 +38,12 @@ std::vector<StorageWatch::Event> StorageWatch::observe(Clock::time_point now, co
   return events;
 }
 
+std::chrono::seconds StorageWatch::stalled_for(Clock::time_point now, StorageWait::Delays delays) const {
+  Clock::duration longest{};
+  for (const auto& [what, ongoing] : ongoing_) {
+    if (ongoing.was_reported && ongoing.wait.delays == delays) longest = std::max(longest, now - ongoing.since);
+  }
+  return std::chrono::duration_cast<std::chrono::seconds>(longest);
+}
+
 }  // namespace helium::agent

@@ -20,6 +20,7 @@ struct StorageWait {
   std::string what;  // The kind of wait, such as "a commit". It is one of a few fixed strings and identifies the wait.
   std::string details;    // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
   uint64_t progress = 0;  // Changes whenever the wait makes progress.
+  enum class Delays : uint8_t { kOther, kCommits, kPages } delays = Delays::kOther;
   friend bool operator==(const StorageWait&, const StorageWait&) = default;
 };
 
@@ -40,6 +41,9 @@ class StorageWatch {
   };
   // Takes the current waits and returns the changes to log. Call it about once a second.
   std::vector<Event> observe(Clock::time_point now, const std::vector<StorageWait>& waits);
+
+  // Returns for how long a wait of this kind has made no progress, if that has been reported.
+  std::chrono::seconds stalled_for(Clock::time_point now, StorageWait::Delays delays) const;
 
  private:
   struct OngoingWait {

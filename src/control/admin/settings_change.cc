@@ -44,6 +44,11 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
                                       before.control.listen.port, before.control.listen.http_port};
   if (const uint16_t port = after.proxy.https_port; port != 0 && !held_ports.contains(port))
     HELIUM_TRY(process::wait_for_port({after.proxy.listen.host, port}, "https-port", "Choose another port."));
+  if (const std::string& id = after.control.findings_project;
+      !id.empty() && id != before.control.findings_project &&
+      !after.find_tenant(parse_tenant_id(id).value_or(TenantId())))
+    return fail(ErrorCode::kInvalid, fmt::format("there is no project with the id '{}'", id),
+                "'helium status' lists the full ids.");
   if (affects_proxy) HELIUM_TRY(check_new_certificate(after.proxy));
   if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");

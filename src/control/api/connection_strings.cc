@@ -10,6 +10,11 @@ namespace {
 // Returns the part that both kinds of strings share: HOST:PORT/DATABASE?PARAMETERS.
 std::string location(const state::ProxyConfig& proxy, const ClientLogin& login) {
   const std::string database = percent_encode(login.database);
+  std::string hosts;
+  for (const HostPort& each : login.proxies) hosts += (hosts.empty() ? "" : ",") + to_string(each);
+  if (!hosts.empty())
+    return fmt::format("{}/{}?sslmode=require&connect_timeout=10&options=endpoint%3D{}", hosts, database,
+                       login.endpoint);
   if (const std::optional<HostPort> address = client_address(proxy)) {
     return fmt::format("{}/{}?{}options=endpoint%3D{}", to_string(*address), database,
                        needs_tls(*address) ? "sslmode=require&" : "", login.endpoint);
@@ -30,6 +35,16 @@ std::optional<HostPort> client_address(const state::ProxyConfig& proxy) {
   // serverless driver, for which the HTTPS port exists, would turn that address into "api.0.0.1".
   const bool serves_https = proxy.https_port != 0 || proxy.listen.port == 443;
   return HostPort{serves_https ? "localhost" : "127.0.0.1", proxy.listen.port};
+}
+
+std::vector<HostPort> listed_proxies(const state::ClusterConfig& config) {
+  const state::FrontPorts& listen = config.proxy.listen;
+  std::vector<HostPort> proxies;
+  if (!config.proxy.public_address.empty() || !client_address(config.proxy) || !needs_tls({listen.host, listen.port}))
+    return proxies;
+  for (const state::NodeConfig& each : config.nodes)
+    if (each.has_role(state::NodeRole::kProxy)) proxies.push_back({each.host, listen.port});
+  return proxies.size() > 1 ? proxies : std::vector<HostPort>();
 }
 
 bool needs_tls(const HostPort& address) {

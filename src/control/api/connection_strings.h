@@ -23,11 +23,16 @@ std::optional<HostPort> client_address(const state::ProxyConfig& proxy);
 // Returns false for a loopback address, where traffic does not leave the machine.
 bool needs_tls(const HostPort& address);
 
+// Returns the addresses of all proxies if there are several, and neither a domain nor `public_address` stands for them.
+// A string then lists them all, and has a timeout after which the driver tries the next.
+std::vector<HostPort> listed_proxies(const state::ClusterConfig& config);
+
 struct ClientLogin {
   std::string endpoint;  // The endpoint's id, with "-pooler" for a pooled connection.
   std::string role;
   std::string password;  // Omitted from the strings if it is empty.
   std::string database;
+  std::vector<HostPort> proxies{};  // The result of listed_proxies().
 };
 
 std::string format_connection_uri(const state::ProxyConfig& proxy, const ClientLogin& login);

@@ -45,6 +45,7 @@
 #include "control/features/verification/schedule.h"
 #include "control/features/verification/drill_worker.h"
 #include "control/api/monitoring/scraping.h"
+#include "control/core/computes/replaced_primaries.h"
 
 namespace helium::api {
 namespace {
@@ -171,7 +172,8 @@ Status serve_cluster(control::Engine& engine) {
                }));
   placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
-  nodes::RouteFeed route_feed(engine);
+  nodes::RouteFeed route_feed(engine, node_reports);
+  control::wait_for_routes_at = std::bind_front(&nodes::RouteFeed::wait_for_node, &route_feed);
   route_feed.add_routes(status);
   election::add_leader_routes(status);
   const bool is_replica = state::etcd::is_replica(cluster.dir());
@@ -262,7 +264,7 @@ Status serve_cluster(control::Engine& engine) {
     }
     if (nodes::should_hand_over_leadership(engine, node_reports)) break;
     if (placement.knows_better_leader()) {
-      log::info("another control node reaches a node that this one does not, so this one hands over");
+      log::info("another control node reaches more nodes or has better storage, so this one hands over");
       break;
     }
     metrics.update(engine.counts());

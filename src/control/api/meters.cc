@@ -34,7 +34,7 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
       state_upload_lag_(add_gauges(registry, "state_upload_lag_seconds",
                                    "Age of the oldest change of control.db that is not in the object store, or 0")) {}
 
-void HealthMeter::measure(const state::Cluster& cluster) {
+findings::Observations HealthMeter::measure(const state::Cluster& cluster) {
   using Kind = clients::HealthFinding::Kind;
   const state::TenantScope changed_tenants = tenant_watch_.take_changes(cluster);
   clients::StorageHealth storage = monitor_.check(cluster.config, changed_tenants);
@@ -78,6 +78,7 @@ void HealthMeter::measure(const state::Cluster& cluster) {
       publish(branch_upload_lag_, labels, 0);
   }
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
+  return {std::move(storage), recovery_point};
 }
 
 StorageMeter::StorageMeter(control::Engine& engine, prometheus::Registry& registry)

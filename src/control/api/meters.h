@@ -11,6 +11,7 @@
 #include "control/core/operations/engine.h"
 #include "control/store/cluster.h"
 #include "control/store/tenants/tenant_watch.h"
+#include "control/findings/collect.h"
 
 namespace helium::api {
 
@@ -24,8 +25,9 @@ class HealthMeter {
   // The registry must outlive the meter.
   explicit HealthMeter(prometheus::Registry& registry);
 
-  // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  void measure(const state::Cluster& cluster);
+  // Updates all gauges, and removes those of branches and daemons that no longer exist. Returns what it has seen of
+  // storage.
+  findings::Observations measure(const state::Cluster& cluster);
 
  private:
   Gauges& daemon_up_;

@@ -14,6 +14,7 @@
 #include "control/features/merges/merge_runner.h"
 #include "control/nodes/node_api.h"
 #include "control/api/monitoring/sampler.h"
+#include "control/findings/publisher.h"
 
 namespace helium::api {
 namespace {
@@ -77,8 +78,15 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
-  add("storage health", 5s, &HealthMeter::measure, make_shared<HealthMeter>(metrics));
+
   add_chart_reconcilers(engine);
+  add(
+      "findings", 5s,
+      [](HealthMeter& meter, findings::Publisher& publisher, const state::Cluster& cluster) {
+        return publisher.publish(cluster, meter.measure(cluster));
+      },
+      make_shared<HealthMeter>(metrics), make_shared<findings::Publisher>(metrics));
+
   add("compute units", 1s, [](state::Cluster& cluster) { control::unit_meter().measure(cluster); });
   add("audit log upload", 60s, upload_audit_log);
   add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));

@@ -314,7 +314,8 @@ json connection_view(const Call& call, const state::Endpoint& endpoint, const st
                      const std::string& password, const std::string& database, bool pooled) {
   const state::ProxyConfig& proxy = call.cluster.config.proxy;
   const std::string host = endpoint.id() + "." + proxy.domain, pooler_host = endpoint.id() + "-pooler." + proxy.domain;
-  const ClientLogin login{endpoint.id() + (pooled ? "-pooler" : ""), role, password, database};
+  const ClientLogin login{endpoint.id() + (pooled ? "-pooler" : ""), role, password, database,
+                          listed_proxies(call.cluster.config)};
   return {{"connection_uri", format_connection_uri(proxy, login)},
           {"jdbc_url", format_jdbc_url(proxy, login)},
           {"connection_parameters",

@@ -21,7 +21,7 @@ Status attach_tenant(state::Cluster& cluster, TenantId id, uint64_t pageserver) 
   TenantClaim claim;
   if (response.is_object()) claim = {number_field(response, "assignment"), response.value("is_owner", false)};
   uint64_t assignment = 0;
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+  HELIUM_TRY(cluster.update(id, [&](state::ClusterConfig& config) -> Status {
     state::TenantConfig* tenant = config.find_tenant(id);
     if (tenant == nullptr || tenant->moving_to.value_or(tenant->pageserver) != pageserver)
       return fail(ErrorCode::kExists, fmt::format("another command has moved or deleted tenant {}", to_string(id)));

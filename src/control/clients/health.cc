@@ -125,16 +125,6 @@ TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSamp
   return health;
 }
 
-std::string_view to_string(HealthFinding::Kind kind) {
-  switch (kind) {
-    case HealthFinding::Kind::kFewCopies: return "few WAL copies";
-    case HealthFinding::Kind::kNoQuorum: return "no quorum";
-    case HealthFinding::Kind::kPageserverDown: return "pageserver down";
-    case HealthFinding::Kind::kIngestStalled: return "ingest stalled";
-  }
-  return "unknown";
-}
-
 bool StorageHealth::is_all_down() const {
   const auto is_up = [](const auto& daemon) { return daemon.second; };
   return std::ranges::none_of(safekeepers_up, is_up) && std::ranges::none_of(pageservers_up, is_up);

@@ -70,9 +70,6 @@ bool awaits_progress(const TimelineSample& first, const TimelineSample& latest);
 // Judges a timeline by `latest`. A daemon that has lagged without progress since `first` counts as stalled.
 TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSample& latest);
 
-// Returns a short label for tables, such as "no quorum".
-std::string_view to_string(HealthFinding::Kind kind);
-
 struct BranchHealth {
   TenantTimelineId id;
   std::string branch_id;

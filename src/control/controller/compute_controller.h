@@ -16,6 +16,7 @@
 #include "control/core/computes/assignments.h"
 #include "control/nodes/node_reports.h"
 #include "control/placement/cluster_view.h"
+#include "control/placement/stalls.h"
 
 namespace helium::controller {
 
@@ -31,6 +32,12 @@ class ComputeController {
   Status plan_and_act(state::Cluster& cluster, const placement::ClusterView& storage, const placement::Policy& policy,
                       placement::PlacementStatus& status);
 
+  // Returns the result of the last plan_and_act(), for the same thread.
+  const std::set<TenantId>& stuck_tenants() const { return stuck_.tenants; }
+
+  // Returns when an endpoint last failed over. Thread safe.
+  placement::Millis last_failover_at() const { return last_failover_at_; }
+
  private:
   // The attempts to move one endpoint.
   struct Attempts {
@@ -38,26 +45,34 @@ class ComputeController {
     bool is_running = false;
     unsigned failed = 0;
     std::string error{};
-    placement::Millis retry_at{};
+    placement::Millis retry_at{}, first_failure_at{};
   };
 
-  placement::Health health_for_computes(const state::NodeConfig& node, placement::Health health, placement::Millis now);
-  // Adds the pageservers that the nodes report as unreachable, unless they are down.
+  placement::Health health_for_computes(const state::NodeConfig& node, placement::Health health,
+                                        const nodes::RecentReports& reports, placement::Millis now);
+  // Adds the daemons that the nodes report as unreachable, unless they are down.
   void add_broken_links(std::span<placement::ComputeNodeView> views, const placement::ClusterView& storage,
                         placement::Millis now);
   Result<std::vector<placement::ComputeView>> view_computes(const state::Cluster& cluster,
                                                             const control::ComputeNodeRecords& records,
                                                             std::span<const placement::ComputeNodeView> nodes)
       REQUIRES(mutex_);
+  std::vector<placement::WaitingEndpoint> find_waiting(const state::Cluster& cluster,
+                                                       const placement::ClusterView& storage, placement::Millis now)
+      REQUIRES(mutex_);
   void attempt(state::Cluster& cluster, const placement::ComputeMove& move, const placement::Policy& policy);
 
   const nodes::NodeReports& reports_;
   PlacementMetrics& metrics_;
   ComputeWatch watch_;
-  std::map<state::NodeId, placement::Millis> excluded_at_;
+  std::map<state::NodeId, placement::Millis> excluded_at_, unreachable_at_;
   std::map<std::pair<state::NodeId, uint64_t>, placement::Millis> link_broken_at_;  // By node and pageserver.
 
+  std::atomic<placement::Millis> last_failover_at_{};
+  placement::Stalls stalls_;
+  placement::Stuck stuck_;
   Mutex mutex_;
+  placement::Delays<std::pair<std::string, state::NodeId>> failed_nodes_ GUARDED_BY(mutex_);
   std::map<std::string, Attempts> attempts_ GUARDED_BY(mutex_);  // By endpoint.
   placement::ComputeHistory history_ GUARDED_BY(mutex_);
 

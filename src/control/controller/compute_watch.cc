@@ -43,10 +43,11 @@ Status handle_stop(state::Cluster& cluster, const Assignment& assignment) {
   return state::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
 }
 
-// Returns true for an endpoint that `helium start` starts.
-bool starts_with_its_node(const state::Cluster& cluster, const std::string& name) {
-  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
-  return endpoint && endpoint->autostart && endpoint->api_settings.effective_suspend_timeout_seconds() == 0 &&
+// Returns true for an endpoint that no client would wake.
+bool starts_with_its_node(const state::Cluster& cluster, const node::ListedCompute& listed) {
+  const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+  return endpoint && endpoint->autostart &&
+         (listed.is_stopped_subscriber || endpoint->api_settings.effective_suspend_timeout_seconds() == 0) &&
          control::check_may_start(cluster, *endpoint);
 }
 
@@ -155,7 +156,7 @@ Status ComputeWatch::compare_with_assignments(state::Cluster& cluster, const sta
       keep_first_error(first_error, control::end_assignment_of_old_timeline(cluster, listed.name));
       continue;
     }
-    const bool needs_start = has_restarted && !listed.is_running && starts_with_its_node(cluster, listed.name);
+    const bool needs_start = has_restarted && !listed.is_running && starts_with_its_node(cluster, listed);
     // The node is asked again, because the list may be older than the record of a stop.
     const bool has_started = listed.is_running && !assignment->is_running &&
                              control::query_remote_pid(cluster, listed.name).value_or(1) != 0;
@@ -163,8 +164,7 @@ Status ComputeWatch::compare_with_assignments(state::Cluster& cluster, const sta
       HELIUM_TRY(control::update_assignment(cluster, *assignment, [&](Assignment& each) {
         each.is_running |= has_started;
         // A suspension that begins after this check cancels the start, under the same lock.
-        each.needs_start |=
-            needs_start && !is_being_suspended(cluster, each) && starts_with_its_node(cluster, each.name);
+        each.needs_start |= needs_start && !is_being_suspended(cluster, each) && starts_with_its_node(cluster, listed);
       }));
     }
     if (listed.is_running && !assignment->is_running) polled.digest.clear();

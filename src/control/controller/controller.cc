@@ -12,6 +12,7 @@
 #include "control/core/computes/assignments.h"
 #include "control/election/election.h"
 #include "control/election/leadership.h"
+#include "control/nodes/partial_failures.h"
 
 namespace helium::controller {
 namespace {
@@ -85,7 +86,7 @@ placement::Detector Controller::detector() const {
 
 bool Controller::knows_better_leader() const {
   const MutexLock lock(mutex_);
-  return better_leader_.exists();
+  return is_unfit_to_lead_ || better_leader_.exists();
 }
 
 Status Controller::detect(state::Cluster& cluster) {
@@ -96,10 +97,27 @@ Status Controller::detect(state::Cluster& cluster) {
     detector_.set_peers(voters);
     update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
   }
-  metrics_.publish_control_nodes(nodes::check_control_nodes(cluster.config, reports_.recent()));
+  const nodes::RecentReports recent = reports_.recent();
+  const nodes::ControlHealth control = nodes::check_control_nodes(cluster.config, recent);
+  metrics_.publish_control_nodes(control);
   std::set<state::NodeId> candidates;
   for (const state::NodeId voter : voters) {
     if (!election::should_avoid_leading(cluster, voter)) candidates.insert(voter);
+  }
+  {
+    // A node that reports and still counts as down has a disk that is full, very slow or broken. Failovers also need
+    // the object store.
+    const state::NodeId own = cluster.config.own_node;
+    const MutexLock lock(mutex_);
+    const auto can_lead = [&](state::NodeId id) {
+      mutex_.assume_held();
+      return detector_.health({placement::Subject::Kind::kNode, id}).is_up() &&
+             !nodes::lacks_store_alone(cluster.config, recent, id) &&
+             std::ranges::count(control.failed, cluster.config.find_node(id)->name) == 0;
+    };
+    is_unfit_to_lead_ = (detector_.health({placement::Subject::Kind::kNode, own}).is_down() ||
+                         nodes::lacks_store_alone(cluster.config, recent, own)) &&
+                        reports_.recent(2s).contains(own) && std::ranges::any_of(candidates, can_lead);
   }
   return peers_.poll(cluster, [this, candidates](state::NodeId node, placement::Millis requested_at,
                                                  std::vector<placement::Opinion> opinions) {
@@ -159,8 +177,9 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   placement::ClusterView daemons = view_daemons(cluster.config, *plan_state_.records, detector());
   (void)restarts_.mark_stopping_nodes(cluster, daemons);  // The next plan repeats it.
   const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
-  const bool is_still_settled = settled_ && !plan_state_.has_changed && settled_->survey == survey &&
-                                settled_->policy == policy && placement::has_stayed_healthy(*view_, daemons);
+  const bool is_still_settled = settled_ && computes_.stuck_tenants().empty() && !plan_state_.has_changed &&
+                                settled_->survey == survey && settled_->policy == policy &&
+                                placement::has_stayed_healthy(*view_, daemons);
   Status first_error = is_still_settled ? Status() : place_storage(cluster, daemons, policy, survey);
 
   placement::PlacementStatus status = storage_status_;
@@ -188,9 +207,15 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
     const auto job = each ? stored_jobs_.find(key_of(each->move)) : stored_jobs_.end();
     if (job == stored_jobs_.end() || job->second->move != each->move) return;
     each->failed_attempts = job->second->failed_attempts;
+    // Among many failovers, each is slow. Its target is suspect only while none of them finishes.
+    each->age =
+        monotonic_now() - std::max({job->second->began_at, failover_finished_at_, computes_.last_failover_at()});
     errors[job->first] = job->second->error;
   };
-  for (placement::TenantView& each : view.tenants) add_attempts(each.in_progress);
+  for (placement::TenantView& each : view.tenants) {
+    add_attempts(each.in_progress);
+    each.is_stuck = computes_.stuck_tenants().contains(each.id);
+  }
   for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
   add_attempts(view.replacement);
 
@@ -198,14 +223,27 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   const placement::Plan plan = placement::plan(view, history_, now, policy);
   storage_status_ = describe_placement(cluster.config, view, plan, errors);
   metrics_.count_plan();
+  for (const placement::Violation& each : plan.violations)
+    if (each.rule == placement::Violation::Rule::kRepeatedFailover)
+      history_.failovers.on_waiting(each.timeline.tenant, now, policy);
 
   Status first_error = policy.is_manual ? Status() : store_avoided_daemons(cluster, view);
   const bool has_loss = !plan.moves.empty() && plan.moves[0].kind == placement::Move::Kind::kReplaceSafekeeper;
   loss_seen_at_ = has_loss ? std::optional(loss_seen_at_.value_or(now)) : std::nullopt;
+  // Each commit waits for the cluster lock behind the failovers of endpoints, which in turn wait for their tenants.
+  std::vector<std::vector<placement::Move>> commits;
   for (const placement::Move& move : plan.moves) {
     if (move.is_request() || (has_loss && now - *loss_seen_at_ < kLossConfirmationTime)) continue;
-    const Status committed = commit(cluster, move, policy);
-    if (committed && move.is_stored()) records.moves[key_of(move)] = move;
+    if (move.kind == placement::Move::Kind::kSetSecondary && now - computes_.last_failover_at() < 2s) continue;
+    if (commits.empty() || move.kind != placement::Move::Kind::kFailOver || commits.back()[0].kind != move.kind ||
+        commits.back()[0].from != move.from)
+      commits.emplace_back();
+    commits.back().push_back(move);
+  }
+  for (const std::vector<placement::Move>& moves : commits) {
+    const Status committed = commit(cluster, moves, policy);
+    for (const placement::Move& move : moves)
+      if (committed && move.is_stored()) records.moves[key_of(move)] = move;
     if (!committed && committed.error().code != ErrorCode::kExists && first_error) first_error = committed;
   }
   run_stored_moves(records);
@@ -219,15 +257,21 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   return first_error;
 }
 
-Status Controller::commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy) {
-  // Stop the move that this one supersedes first, so that it cannot change the state afterwards.
-  if (const auto job = stored_jobs_.find(key_of(move)); move.is_stored() && job != stored_jobs_.end())
-    job->second->stop.request_stop();
-  const std::string description = describe_move(cluster.config, move);
-  HELIUM_TRY(commit_move(cluster, move));
-  log::info("placement has changed", {{"move", description}});
-  history_.record(move, monotonic_now(), policy);
-  if (!move.is_stored()) metrics_.count_move(move.kind, "finished");
+Status Controller::commit(state::Cluster& cluster, const std::vector<placement::Move>& moves,
+                          const placement::Policy& policy) {
+  std::vector<std::string> descriptions;
+  for (const placement::Move& move : moves) {
+    // Stop the move that this one supersedes first, so that it cannot change the state afterwards.
+    if (const auto job = stored_jobs_.find(key_of(move)); move.is_stored() && job != stored_jobs_.end())
+      job->second->stop.request_stop();
+    descriptions.push_back(describe_move(cluster.config, move));
+  }
+  HELIUM_TRY(moves.size() == 1 ? commit_move(cluster, moves[0]) : commit_failovers(cluster, moves));
+  for (const std::string& each : descriptions) log::info("placement has changed", {{"move", each}});
+  for (const placement::Move& move : moves) {
+    history_.record(move, monotonic_now(), policy);
+    if (!move.is_stored()) metrics_.count_move(move.kind, "finished");
+  }
   return {};
 }
 
@@ -282,6 +326,7 @@ void Controller::attempt(Job& job, const Survey& survey) {
   metrics_.count_move(move.kind, done ? "finished" : "failed");
   const std::string description = cluster ? describe_move((*cluster)->config, move) : kind_name(move.kind);
   if (done) {
+    if (move.kind == placement::Move::Kind::kFailOver) failover_finished_at_ = monotonic_now();
     if (move.is_stored()) log::info("a move has finished", {{"move", description}});
     job.stop.request_stop();
     return;

@@ -40,7 +40,7 @@ class Controller {
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
-  // Returns true if this leader should hand over, because another control node reaches more nodes.
+  // Returns true if this leader should hand over, because another control node reaches more nodes or has a better disk.
   bool knows_better_leader() const;
   // Adds GET /v1/placement, which returns status(), the route for this node's opinions, and those of Restarts.
   void add_routes(http::Server& server);
@@ -53,7 +53,7 @@ class Controller {
     bool is_running = false;
     unsigned failed_attempts = 0;
     std::string error{};
-    placement::Millis retry_at{};
+    placement::Millis retry_at{}, began_at = monotonic_now();
   };
   using RequestKey = std::tuple<placement::Move::Kind, TenantTimelineId, uint64_t, uint64_t>;
   // Gives one task the stored state, and what has changed since its previous run.
@@ -84,7 +84,8 @@ class Controller {
   // Plans for all tenants and timelines, begins the moves, and sets view_, storage_status_ and settled_.
   Status place_storage(state::Cluster& cluster, const placement::ClusterView& daemons, const placement::Policy& policy,
                        const std::shared_ptr<const Survey>& survey) REQUIRES(jobs_mutex_);
-  Status commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy)
+  // `moves` is one move, or the failovers from one pageserver.
+  Status commit(state::Cluster& cluster, const std::vector<placement::Move>& moves, const placement::Policy& policy)
       REQUIRES(jobs_mutex_);
   void run_stored_moves(const Records& records) REQUIRES(jobs_mutex_);
   void run_requests(const placement::Plan& plan, const std::shared_ptr<const Survey>& survey) REQUIRES(jobs_mutex_);
@@ -105,6 +106,7 @@ class Controller {
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);
   placement::BetterLeader better_leader_ GUARDED_BY(mutex_);
+  bool is_unfit_to_lead_ GUARDED_BY(mutex_) = false;
   std::shared_ptr<const Survey> survey_ GUARDED_BY(mutex_) = std::make_shared<Survey>();
   placement::PlacementStatus status_ GUARDED_BY(mutex_);
 
@@ -112,6 +114,7 @@ class Controller {
   Mutex jobs_mutex_;
   std::map<TenantTimelineId, std::shared_ptr<Job>> stored_jobs_ GUARDED_BY(jobs_mutex_);
   std::map<RequestKey, std::shared_ptr<Job>> request_jobs_ GUARDED_BY(jobs_mutex_);
+  placement::Millis failover_finished_at_ GUARDED_BY(jobs_mutex_){};
   placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);
   std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(jobs_mutex_);
   placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);

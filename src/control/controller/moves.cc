@@ -127,6 +127,13 @@ Status commit_move(state::Cluster& cluster, const Move& move) {
   return changes_safekeepers ? state::publish_trust(cluster) : Status();
 }
 
+Status commit_failovers(state::Cluster& cluster, const std::vector<Move>& moves) {
+  return cluster.update(TenantId(), [&](state::ClusterConfig&) -> Status {
+    for (const Move& each : moves) HELIUM_TRY(apply_to_state(cluster, each));
+    return {};
+  });
+}
+
 Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, const Move& move, const Survey& survey,
                                                      const std::stop_token& stop) {
   Status done;

@@ -24,20 +24,18 @@ struct NodeSummary {
   std::string release() const { return report.is_object() ? report.value("version", "") : ""; }
 };
 
-struct NodeFinding {
-  bool is_problem = false;  // False for a warning.
-  std::string text;         // What is wrong, and what to do.
-};
-
 struct NodeOverview {
   std::vector<NodeSummary> nodes;  // Empty on one machine.
-  std::vector<NodeFinding> findings;
+  bool has_response = false;       // False if this node's helium_control does not respond.
+  bool has_leader = false;
+  nodes::RecentReports reports;
+  placement::PlacementStatus status;
 };
 
 // These functions send requests to helium_control, and must run on a control node.
 Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterConfig& config);
 Result<nodes::RecentReports> fetch_recent_reports(const state::ClusterConfig& config);
-// Never fails. If helium_control does not respond, that is a finding.
+// Never fails.
 NodeOverview fetch_node_overview(const state::ClusterConfig& config);
 
 }  // namespace helium::controller

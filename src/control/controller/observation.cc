@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include "control/nodes/partial_failures.h"
 
 namespace helium::controller {
 namespace {
@@ -71,15 +72,24 @@ void update_detector(placement::Detector& detector, const state::ClusterConfig& 
     watch("pageserver", {Subject::Kind::kPageserver, each.id}, each.node);
 
   const Millis now = monotonic_now(), wall_clock(state::unix_millis());
+  nodes::RecentReports recent;
+  for (const auto& [node, each] : received)
+    if (std::chrono::steady_clock::now() - each.received_at < nodes::kRecentReportAge) recent[node] = each.report;
+  const std::set<state::NodeId> bad_disks = nodes::find_nodes_with_bad_disks(config, recent);
   std::vector<placement::Report> reports;
   for (const auto& [node, each] : received) {
     const auto received_at = std::chrono::duration_cast<Millis>(each.received_at.time_since_epoch());
     // The limit keeps a wild value from overflowing.
     const Millis node_clock(std::clamp<int64_t>(each.report.clock_ms, 0, int64_t{1} << 60));
-    reports.push_back(
-        {node, received_at, node_clock - (wall_clock - (now - received_at)), !each.report.disk_error.empty()});
+    reports.push_back({node, received_at, node_clock - (wall_clock - (now - received_at)),
+                       !each.report.disk_error.empty() || bad_disks.contains(node)});
     for (const node::DaemonReport& daemon : each.report.daemons) {
-      if (daemon.is_healthy && daemons.contains(daemon.name)) reports.back().healthy.push_back(daemons[daemon.name]);
+      if (!daemon.is_healthy || !daemons.contains(daemon.name) ||
+          nodes::is_unreachable_for_all(recent, node, daemon.name))
+        continue;
+      if (daemons[daemon.name].kind == Subject::Kind::kPageserver && nodes::lacks_store_alone(config, recent, node))
+        continue;
+      reports.back().healthy.push_back(daemons[daemon.name]);
     }
   }
   detector.update(now, watched, reports, policy);

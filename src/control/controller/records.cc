@@ -29,8 +29,8 @@ constexpr const char* kFilledId = "filled_pageservers";
 constexpr const char* kKindNames[] = {"change_member",  "replace_safekeeper", "fail_over",         "migrate",
                                       "set_secondary",  "add_safekeeper",     "retire_safekeeper", "remove_pageserver",
                                       "finish_filling", "create_copy",        "remove_copy",       "drop_tenant"};
-constexpr const char* kReasonNames[] = {"",           "lost",     "removed", "down",    "too_few",
-                                        "called_off", "draining", "zones",   "surplus", "balance"};
+constexpr const char* kReasonNames[] = {"",      "lost",          "removed",  "down",  "too_few", "called_off",
+                                        "stuck", "target_failed", "draining", "zones", "surplus", "balance"};
 
 struct StoredMove {
   std::string kind, reason;

@@ -16,7 +16,7 @@ namespace helium::controller {
 
 // What `helium cluster placement` changes.
 struct Settings {
-  uint64_t replace_after_seconds = 300, return_delay_seconds = 60, failover_window_seconds = 600;
+  uint64_t replace_after_seconds = 300, return_delay_seconds = 60, failover_window_seconds = 30;
   bool is_paused = false;
 };
 Result<Settings> load_settings(const state::Cluster& cluster);

@@ -39,15 +39,15 @@ constexpr RuleText kRuleTexts[] = {
      "Helium fails over if another pageserver is up and the object store responds."},
     {"no_secondary", false, "a project has no healthy secondary in another zone",
      "Helium assigns one when another zone has a healthy node with the role pageserver."},
-    {"repeated_failover", true, "a project has failed over twice in ten minutes, so its next failover waits",
+    {"repeated_failover", true, "a project has failed over repeatedly, so its next failover waits",
      "Check whether it crashes pageservers. 'helium tenant migrate' moves it at once."},
     {"drain_blocked", false, "a draining node has work that cannot move",
      "Add a node with the same roles, or bring back the nodes that are down."},
     {"mass_failure", true, "most pageserver nodes look down, so failovers wait for a minute",
      "Check the network of the control node."},
     {"paused", false, "automatic moves and failovers are paused", "Run 'helium cluster placement --resume'."},
-    {"endpoint_unavailable", true, "an endpoint cannot leave a node that is down or cut off from its pageserver",
-     "Helium fails over if another compute node with the same PostgreSQL is up, but at most twice in ten minutes. "
+    {"endpoint_unavailable", true, "an endpoint cannot leave a node that is down, or on which it makes no progress",
+     "Helium fails over if another compute node with the same PostgreSQL is up, but waits after repeated failovers. "
      "'helium endpoint move' moves it at once."},
 };
 
@@ -155,6 +155,8 @@ const char* explain_reason(placement::Move::Reason reason) {
     case kDown: return ", because the old one is down";
     case kTooFew: return ", because it has fewer than three";
     case kCalledOff: return ", because a move was called off";
+    case kStuck: return ", because reads make no progress";
+    case kTargetFailed: return ", because the failover to the previous target has failed";
     case kDraining: return ", because a node is draining or stopping";
     case kZones: return ", to use more zones";
     case kSurplus: return ", because the old one will be retired";

@@ -32,7 +32,7 @@ using ElectionClock = std::chrono::steady_clock;
 constexpr auto kLeaderLeaseDuration = 3s;
 constexpr auto kRenewalInterval = 300ms, kFollowInterval = 300ms, kRetryInterval = 100ms;
 constexpr Timeout kElectionRequestTimeout = 1s;
-// A draining or stopping node campaigns only if no other node has done so for this long.
+// A node that is draining, stopping or full campaigns only if no other node has done so for this long.
 constexpr auto kDrainingDelay = 3s;
 // A leader stops leading if it could not write to its disk for this long. A busy disk can take seconds for one sync.
 constexpr auto kDiskTimeout = 10s, kDiskCheckInterval = 1s;
@@ -51,6 +51,7 @@ struct Election {
   std::atomic<ElectionClock::time_point> majority_at{};    // The last response of etcd, or the start of the process.
   std::atomic<ElectionClock::time_point> disk_works_at{};  // The last check that passed, or the start of the checks.
   std::atomic<bool> has_passed_disk_check = false;         // The result of the last check.
+  std::atomic<unsigned> slow_disk_checks = 0;              // The latest checks in a row that took over a second.
   Fd epoch_file;
   Mutex mutex;
   std::optional<KnownLeader> leader GUARDED_BY(mutex);
@@ -69,7 +70,9 @@ bool has_disk_timed_out() {
 [[noreturn]] void check_disk_repeatedly() {
   Election& self = own_election();
   for (bool was_working = true;; std::this_thread::sleep_for(kDiskCheckInterval)) {
+    const ElectionClock::time_point begin = ElectionClock::now();
     const Status checked = node::check_disk(self.dir);
+    self.slow_disk_checks = ElectionClock::now() - begin > 1s ? self.slow_disk_checks + 1 : 0;
     if (checked) self.disk_works_at = ElectionClock::now();
     self.has_passed_disk_check = checked.has_value();
     if (std::exchange(was_working, checked.has_value()) && !checked)
@@ -178,9 +181,10 @@ class Follower {
     if (status.leader && status.leader->node == cluster_.config.own_node)
       return client_.revoke_lease(status.leader->lease);
     if (status.leader) leader_seen_at_ = begin;
-    const bool is_draining = should_avoid_leading(cluster_, cluster_.config.own_node);
+    const bool is_last_choice = !status.leader && (should_avoid_leading(cluster_, cluster_.config.own_node) ||
+                                                   self.slow_disk_checks > 0 || node::measure_disk(cluster_).is_full());
     const bool has_disk = self.has_passed_disk_check && !has_disk_timed_out();
-    if (!status.leader && has_disk && (!is_draining || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
+    if (!status.leader && has_disk && (!is_last_choice || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
     etcd::wait_for_new_status(client_, status, kFollowInterval);
     return {};
   }
@@ -222,10 +226,16 @@ Status maintain_etcd(state::Cluster& cluster) {
 
 // Stopping the node of etcd's own leader would hold up all commits for an election, so a drain moves that role too.
 Status leave_raft_leadership_if_draining(state::Cluster& cluster) {
-  HELIUM_TRY(cluster.refresh());
-  if (!should_avoid_leading(cluster, cluster.config.own_node)) return {};
+  // So does a disk that fills up or gets slow, but only once, because the other disks may be no better.
+  static bool had_bad_disk = false;
+  const bool has_bad_disk = own_election().slow_disk_checks >= 2 || node::measure_disk(cluster).is_full();
+  const bool has_become_bad = !std::exchange(had_bad_disk, has_bad_disk) && has_bad_disk;
+  if (!has_become_bad) HELIUM_TRY(cluster.refresh());
+  if (!has_become_bad && !should_avoid_leading(cluster, cluster.config.own_node)) return {};
   std::vector<state::NodeConfig> successors = cluster.config.nodes;
-  std::erase_if(successors, [&](const state::NodeConfig& each) { return should_avoid_leading(cluster, each.id); });
+  std::erase_if(successors, [&](const state::NodeConfig& each) {
+    return each.id == cluster.config.own_node || should_avoid_leading(cluster, each.id);
+  });
   return hand_over_raft_leadership(cluster, successors);
 }
 

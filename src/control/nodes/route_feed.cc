@@ -17,13 +17,15 @@
 #include "control/election/leadership.h"
 #include "control/nodes/node_api.h"
 #include "node/daemons/relay_client.h"
+#include "control/core/computes/assignments.h"
+#include "control/nodes/partial_failures.h"
 
 namespace helium::nodes {
 namespace {
 
 constexpr Timeout kRoutesPollTimeout{1000};
 constexpr Timeout kLeaseWatchInterval{200};
-constexpr Timeout kRefusalTimeout{1000};
+constexpr Timeout kRefusalTimeout{1000}, kRefusalRetryDelay{50};
 // A longer gap between two checks means that the leader itself was paused or overloaded.
 constexpr node::LeaseTime kLeaderPause{2500};
 // wait_until_applied() does not wait for a node that has been silent for longer.
@@ -33,30 +35,12 @@ node::LeaseTime feed_time() {
   return std::chrono::duration_cast<node::LeaseTime>(std::chrono::steady_clock::now().time_since_epoch());
 }
 
-Result<node::LeaseResponse> grant_lease(control::Engine& engine, const http::Request& request) {
+Result<node::LeaseResponse> grant_lease(control::Engine& engine, node::LeaseGrantor& grantor,
+                                        const http::Request& request) {
   HELIUM_ASSIGN(const auto lease, node::decode_message<node::LeaseRequest>(request.body));
-  if (!election::has_current_state()) return fail(ErrorCode::kUnavailable, "this control node has no current state");
-  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
-  return node::respond_to(lease, cluster->config.nodes);
-}
 
-// Returns the number of safekeeper nodes that have stored the node's latest exclusion, and the number of all of them.
-std::pair<size_t, size_t> count_refusals(const std::vector<state::NodeConfig>& nodes,
-                                         const state::NodeConfig& excluded) {
-  const auto refuses = [&excluded](const HostPort& grantor) {
-    const Result<std::string> body = http::expect_ok(http::request(
-        grantor, "POST", node::kLeasePath, node::encode_message(node::LeaseRequest{excluded.id}), kRefusalTimeout));
-    const auto response = node::decode_message<node::LeaseResponse>(body.value_or(""));
-    return response && !response->is_granted && response->exclusions == excluded.exclusions;
-  };
-  std::vector<std::future<bool>> responses;
-  for (const state::NodeConfig& each : nodes) {
-    if (each.has_role(state::NodeRole::kSafekeeper))
-      responses.push_back(std::async(std::launch::async, refuses, HostPort{each.host, each.port}));
-  }
-  size_t refusals = 0;
-  for (std::future<bool>& response : responses) refusals += response.get() ? 1 : 0;
-  return {refusals, responses.size()};
+  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  return grantor.respond(lease, cluster->config.nodes);
 }
 
 Status store_exclusion(state::Cluster& cluster, state::NodeId id, bool is_excluded) {
@@ -82,10 +66,11 @@ void RouteFeed::add_routes(http::Server& server) {
   server.route(
       "POST", node::kRoutesPath, [routes](const http::Request& request) { return message_response(routes(request)); },
       auth::Action::kCallAsNode);
-  server.route(
-      "POST", node::kLeasePath,
-      [this](const http::Request& request) { return message_response(grant_lease(engine_, request)); },
-      auth::Action::kCallAsNode);
+  const auto lease = [this](const http::Request& request) {
+    return message_response(grant_lease(engine_, grantor_, request));
+  };
+  server.route("POST", node::kLeasePath, lease, auth::Action::kCallAsNode);
+  server.route("POST", node::kLeaseEndPath, lease);
 }
 
 Status RouteFeed::claim_routes(const state::Cluster& cluster) {
@@ -107,6 +92,7 @@ Status RouteFeed::start(state::Cluster& cluster) {
   {
     const MutexLock lock(mutex_);
     log_ = std::move(log);
+    removal_at_ = feed_time();
   }
   HELIUM_TRY(watch_leases(cluster));
   log_task_ = {Timeout(1), PeriodicTask::FirstRun::kImmediately, [this, events] {
@@ -177,10 +163,11 @@ void RouteFeed::wait_until_applied(uint64_t since) {
       affected.insert(wire::parse_route(text).value_or(wire::Route()).node);
   }
   const auto is_settled = [&](const auto& entry) {
+    mutex_.assume_held();
     const Follower& each = entry.second;
     const node::LeaseTime now = feed_time();
     const bool may_serve_old_routes = each.needs_lease && (affected.contains(0) || affected.contains(entry.first));
-    return each.watch.is_complete(now, head) ||
+    return each.watch.is_complete(now, head, grantors_) ||
            now - each.confirmed_at > (may_serve_old_routes ? kWaitForComputeNode : kWaitForOtherNode);
   };
   const node::LeaseTime deadline = feed_time() + kWaitForComputeNode;
@@ -188,21 +175,42 @@ void RouteFeed::wait_until_applied(uint64_t since) {
     changed_.wait_for(lock, kLeaseWatchInterval);
 }
 
+bool RouteFeed::wait_for_node(state::NodeId node, Timeout timeout) {
+  MutexLock lock(mutex_);
+  if (!log_) return true;  // There is no other node.
+  if (!update_log()) return false;
+  const uint64_t head = log_->head();
+  for (const node::LeaseTime deadline = feed_time() + timeout; feed_time() < deadline;
+       changed_.wait_for(lock, kRefusalRetryDelay)) {
+    // A removed node gets no lease once the grantors have the new list of nodes.
+    if (followers_.contains(node) ? follower(node).watch.is_complete(feed_time(), head, grantors_)
+                                  : feed_time() > removal_at_ + kWaitForOtherNode + node::kLeaseLostAfter)
+      return true;
+  }
+  return false;
+}
+
 Status RouteFeed::watch_leases(state::Cluster& cluster) {
   std::vector<state::NodeConfig> nodes = cluster.config.nodes;
   std::erase_if(nodes, [](const state::NodeConfig& each) { return !node::runs_relay(each); });
   {
     const MutexLock lock(mutex_);
-    std::erase_if(followers_, [&](const auto& each) { return cluster.config.find_node(each.first) == nullptr; });
+    if (std::erase_if(followers_, [&](const auto& each) { return cluster.config.find_node(each.first) == nullptr; }) >
+        0)
+      removal_at_ = feed_time();
+    grantors_ = node::lease_grantors(cluster.config.nodes);
     for (const state::NodeConfig& each : nodes) follower(each.id).needs_lease = node::needs_lease(nodes, each.id);
   }
+  control::ComputeNodeRecords records = control::load_compute_nodes(cluster);
+  const std::set<state::NodeId> cut_off = find_cut_off_nodes(cluster.config, reports_.recent());
   for (const state::NodeConfig& each : nodes) {
-    if (each.is_excluded || node::needs_lease(nodes, each.id)) watch_lease(cluster, each);
+    if (each.is_excluded || node::holds_lease(nodes, each.id))
+      watch_lease(cluster, each, records[each.id].has_failed && records[each.id].is_silent, cut_off.contains(each.id));
   }
   return {};
 }
 
-void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& node) {
+void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& node, bool has_failed, bool is_cut_off) {
   using enum node::LeaseWatch::Action;
   MutexLock lock(mutex_);
   const node::LeaseTime now = feed_time();
@@ -212,17 +220,53 @@ void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& no
       if (stored != nullptr && !stored->is_excluded) each.watch.on_pause(now);
     }
   }
-  const node::LeaseWatch::Action action = follower(node.id).watch.decide(now, node.is_excluded, log_->head());
-  const bool needs_refusals = action == kNone && node.is_excluded && follower(node.id).watch.needs_refusals();
+  // The other nodes' probes lag behind a start.
+  if (!is_cut_off) follower(node.id).reachable_at = now;
+  is_cut_off &= node.is_excluded || now - follower(node.id).reachable_at > kLeaderPause;
+  const node::LeaseWatch::Action action =
+      follower(node.id).watch.decide(now, node.is_excluded, log_->head(), has_failed, is_cut_off);
+  const node::LeaseWatch watch = follower(node.id).watch;
+  // If most nodes are silent, the fault is probably the leader's. Those that have all routes may keep serving.
+  const auto silent = std::ranges::count_if(
+      followers_, [&](const auto& each) { return now - each.second.confirmed_at > kLeaderPause; });
+  if (action == kExclude && 2 * silent > std::ssize(followers_) && watch.is_complete(now, log_->head(), grantors_))
+    return;
   lock.unlock();
-  if (action != kNone && store_exclusion(cluster, node.id, action == kExclude)) {  // The next check repeats it.
-    log::info(action == kExclude ? "excluded a node that does not confirm routes" : "readmitted a node",
+  if (action != kNone) {
+    if (!store_exclusion(cluster, node.id, action == kExclude)) return;  // The next check repeats it.
+    log::info(action == kReadmit ? "readmitted a node"
+              : is_cut_off       ? "excluded a node whose ports are blocked"
+                                 : "excluded a node that does not confirm routes",
               {{"node", node.name}});
   }
-  if (!needs_refusals) return;
-  const auto [refusals, grantors] = count_refusals(cluster.config.nodes, node);
-  lock.lock();
-  follower(node.id).watch.on_refusals(feed_time(), refusals, grantors);
+  const state::ClusterConfig& config = cluster.config;
+  const state::NodeConfig* const stored = config.find_node(node.id);
+  if (stored == nullptr || !stored->is_excluded) return;
+  const std::set<node::Grantor> grantors = node::lease_grantors(config.nodes);
+  if (watch.is_complete(now, UINT64_MAX, grantors)) return;
+  for (const node::Grantor& grantor : grantors) {
+    if (watch.has_refusal_of(grantor)) continue;
+    const state::NodeConfig& host = *config.find_node(grantor.second);
+    const HostPort address{host.host,
+                           grantor.first == state::NodeRole::kControl ? config.control.listen.http_port : host.port};
+    engine_.queue().submit_if_idle({"lease refusals"}, fmt::format("{} {}", node.id, to_string(address)),
+                                   std::bind_front(&RouteFeed::request_refusal, this, address, grantor,
+                                                   node::LeaseRequest{node.id, stored->exclusions}, watch.round()));
+  }
+}
+
+void RouteFeed::request_refusal(const HostPort& address, node::Grantor grantor, const node::LeaseRequest& request,
+                                uint64_t round) {
+  for (int attempt = 0; attempt < 4; ++attempt, std::this_thread::sleep_for(kRefusalRetryDelay)) {
+    const auto body = http::expect_ok(
+        http::request(address, "POST", node::kLeaseEndPath, node::encode_message(request), kRefusalTimeout));
+    const auto response = node::decode_message<node::LeaseResponse>(body.value_or(""));
+    if (!response) return;
+    if (!response->lost_in_ms) continue;  // The grantor is about to get the new state.
+    const MutexLock lock(mutex_);
+    follower(request.node).watch.on_refusal(feed_time(), round, grantor, node::LeaseTime(*response->lost_in_ms));
+    return changed_.notify_all();
+  }
 }
 
 }  // namespace helium::nodes

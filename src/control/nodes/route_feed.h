@@ -14,12 +14,14 @@
 #include "control/core/operations/engine.h"
 #include "control/nodes/route_log.h"
 #include "node/daemons/lease.h"
+#include "node/daemons/lease_grantor.h"
+#include "control/nodes/node_reports.h"
 
 namespace helium::nodes {
 
 class RouteFeed {
  public:
-  explicit RouteFeed(control::Engine& engine) : engine_(engine) {}
+  RouteFeed(control::Engine& engine, const NodeReports& reports) : engine_(engine), reports_(reports) {}
 
   // Call it on every control node, before the server starts.
   void add_routes(http::Server& server);
@@ -32,11 +34,13 @@ class RouteFeed {
   // Waits until all nodes that respond have the leader's current routes. If a route of a silent compute node has
   // changed after position `since`, it also waits until that node has lost its lease, for at most 15 seconds.
   void wait_until_applied(uint64_t since);
+  // Waits until the node has the current routes or has lost its lease. Returns false after `timeout`.
+  bool wait_for_node(state::NodeId node, Timeout timeout);
 
  private:
   struct Follower {
     node::LeaseWatch watch;
-    node::LeaseTime confirmed_at;
+    node::LeaseTime confirmed_at, reachable_at = confirmed_at;
     uint64_t position = 0;
     bool needs_lease = false;
   };
@@ -45,14 +49,20 @@ class RouteFeed {
   Status update_log() REQUIRES(mutex_);
   Follower& follower(state::NodeId node) REQUIRES(mutex_);
   Status watch_leases(state::Cluster& cluster);
-  void watch_lease(state::Cluster& cluster, const state::NodeConfig& node);
+  void watch_lease(state::Cluster& cluster, const state::NodeConfig& node, bool has_failed, bool is_cut_off);
+  void request_refusal(const HostPort& address, node::Grantor grantor, const node::LeaseRequest& request,
+                       uint64_t round);
 
   control::Engine& engine_;
+  const NodeReports& reports_;
+  node::LeaseGrantor grantor_;
   Mutex mutex_;
   CondVar changed_;
   std::optional<RouteLog> log_ GUARDED_BY(mutex_);
   std::map<state::NodeId, Follower> followers_ GUARDED_BY(mutex_);
   node::LeaseTime watched_at_ GUARDED_BY(mutex_){0};
+  std::set<node::Grantor> grantors_ GUARDED_BY(mutex_);
+  node::LeaseTime removal_at_ GUARDED_BY(mutex_){0};  // The last time at which a node may have been removed.
   PeriodicTask log_task_;
 };
 

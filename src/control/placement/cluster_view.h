@@ -35,7 +35,20 @@ struct Move {
     kDropTenant,  // Makes pageserver `from` give up a tenant that has moved away.
   };
   // The reasons before kZones are urgent, and the others are gradual.
-  enum class Reason { kNone, kLost, kRemoved, kDown, kTooFew, kCalledOff, kDraining, kZones, kSurplus, kBalance };
+  enum class Reason {
+    kNone,
+    kLost,
+    kRemoved,
+    kDown,
+    kTooFew,
+    kCalledOff,
+    kStuck,
+    kTargetFailed,
+    kDraining,
+    kZones,
+    kSurplus,
+    kBalance
+  };
 
   Kind kind = Kind::kChangeMember;
   Reason reason = Reason::kNone;
@@ -54,6 +67,7 @@ struct Move {
 struct MoveInProgress {
   Move move;
   unsigned failed_attempts = 0;
+  Millis age{};
 };
 
 struct NodeView {
@@ -110,6 +124,8 @@ struct TenantView {
   bool is_busy = false;             // True while it is being created or deleted. Only a failure moves it then.
   bool is_running = false;
   std::optional<MoveInProgress> in_progress{};
+
+  bool is_stuck = false;  // See Stalls.
 
   // Returns the pageserver that has the tenant when the current move has finished.
   uint64_t destination() const { return in_progress ? in_progress->move.to : moving_to != 0 ? moving_to : pageserver; }

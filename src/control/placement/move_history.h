@@ -5,6 +5,7 @@
 #include <map>
 
 #include "control/placement/cluster_view.h"
+#include <set>
 
 namespace helium::placement {
 
@@ -58,18 +59,34 @@ template <typename Key>
 class FailoverDelays : public Delays<Key> {
  public:
   void record_failover(const Key& key, Millis now, const Policy& policy) {
-    if (!windows_.is_due(key, now)) this->add(key, now, policy.failover_window);
-    windows_.add(key, now, policy.failover_window);
+    std::erase_if(series_, [now](const auto& each) { return each.second.end <= now; });
+    Series& series = series_[key];
+    const Millis delay = series.count == 0 ? Millis() : policy.failover_window * (1 << std::min(series.count - 1, 4u));
+    this->add(key, now, delay);
+    series = {series.count + 1, now + policy.failover_window};
+  }
+
+  // Call it while the object needs a failover that has to wait, so that the wait does not count as a time without
+  // failures.
+  void on_waiting(const Key& key, Millis now, const Policy& policy) {
+    if (const auto found = series_.find(key); found != series_.end() && now < found->second.end)
+      found->second.end = now + policy.failover_window;
   }
 
  private:
-  Delays<Key> windows_;
+  struct Series {
+    unsigned count = 0;
+    Millis end{};
+  };
+  std::map<Key, Series> series_;
 };
 
 // The delays that recent moves of storage cause. They are not stored, so a restart of the control plane ends them.
 struct MoveHistory {
   FailoverDelays<TenantId> failovers;
   Delays<TenantId> migrations;
+  // The targets at which the tenant's latest failover has failed, once for each time.
+  std::map<TenantId, std::multiset<uint64_t>> failed_targets;
   Delays<uint64_t> new_safekeepers;  // By node.
   // By safekeeper. Without this delay, a disk that keeps losing data would get new safekeepers without end, and an
   // aborted replacement would begin again at once.
@@ -82,8 +99,13 @@ struct MoveHistory {
       for (const uint64_t id : {move.from, move.to}) replacements.add(id, now, policy.new_safekeeper_interval);
     }
     if (move.kind != Move::Kind::kFailOver) return;
+    if (move.reason == Move::Reason::kTargetFailed)
+      failed_targets[move.tenant].insert(move.from);
+    else
+      failed_targets.erase(move.tenant);
     if (move.reason == Move::Reason::kCalledOff) migrations.add(move.tenant, now, policy.migration_retry_delay);
-    if (move.reason == Move::Reason::kDown) failovers.record_failover(move.tenant, now, policy);
+    if (move.reason == Move::Reason::kDown || move.reason == Move::Reason::kStuck)
+      failovers.record_failover(move.tenant, now, policy);
   }
   bool delays_any_move(Millis now) const {
     return !failovers.are_all_due(now) || !migrations.are_all_due(now) || !new_safekeepers.are_all_due(now) ||

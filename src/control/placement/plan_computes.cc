@@ -12,7 +12,7 @@ namespace {
 constexpr size_t kOtherZoneLoad = 4;
 // An endpoint leaves a node that has not reached its pageserver for this long. The delay is long because a move ends
 // the endpoint's sessions.
-constexpr Millis kBrokenLinkDelay{10'000};
+constexpr Millis kBrokenLinkDelay{8000};
 
 bool has_broken_link(const ComputeNodeView& node, const ComputeView& compute, Millis for_at_least = {}) {
   const auto found = node.unreachable_pageservers.find(compute.pageserver);
@@ -43,18 +43,19 @@ bool is_compatible(const ComputeNodeView& node, const ComputeView& compute) {
 }
 
 uint64_t choose_compute_node(std::span<const ComputeNodeView> nodes, const ComputeView& compute, Urgency urgency) {
-  std::optional<std::tuple<bool, bool, bool, size_t, bool, uint64_t>> best;
+  std::optional<std::tuple<bool, bool, bool, bool, bool, size_t, bool, uint64_t>> best;
   for (const ComputeNodeView& node : nodes) {
     if (node.id == compute.node || !node.health.is_up() || !is_compatible(node, compute)) continue;
     if (node.is_leaving() && urgency < Urgency::kAcceptsAny) continue;
     if (has_broken_link(node, compute) && urgency < Urgency::kAcceptsAny) continue;
     if (!node.health.takes_work() && urgency < Urgency::kAcceptsHeldBack) continue;
     const size_t load = node.load + (node.zone == compute.pageserver_zone ? 0 : kOtherZoneLoad);
-    const std::tuple rank(has_broken_link(node, compute), node.is_leaving(), !node.health.takes_work(), load,
+    const std::tuple rank(has_broken_link(node, compute), compute.failed_nodes.contains(node.id),
+                          node.unreachable_safekeepers > 0, node.is_leaving(), !node.health.takes_work(), load,
                           node.is_control, node.id);
     if (!best || rank < *best) best = rank;
   }
-  return best ? std::get<5>(*best) : 0;
+  return best ? std::get<7>(*best) : 0;
 }
 
 ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const ComputeView> computes,
@@ -87,14 +88,17 @@ ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const Co
         add(kRelease, compute, 0, policy.repairs_max);
       else if (needs_node)
         plan.unavailable.push_back(compute.name);
-    } else if (compute.is_active() && !compute.is_temporary && has_broken_link(*node, compute, kBrokenLinkDelay)) {
-      // A clean stop would wait for the pageserver, so this is a failover.
+    } else if (compute.is_active() && !compute.is_temporary &&
+               (compute.is_stuck || has_broken_link(*node, compute, kBrokenLinkDelay))) {
+      // A clean stop would wait for storage, so this is a failover.
       const auto to =
           std::ranges::find(nodes, choose_compute_node(nodes, compute, Urgency::kAcceptsAny), &ComputeNodeView::id);
       if (may_fail_over && history.is_due(compute.name, now) && to != nodes.end() && !has_broken_link(*to, compute))
         add(kFailOver, compute, to->id, urgent_max);
-      else
+      else {
         plan.unavailable.push_back(compute.name);
+        if (compute.needs_start) add(kStart, compute, compute.node, urgent_max);
+      }
     } else if (compute.needs_start) {
       if (node->health.is_up()) add(kStart, compute, compute.node, urgent_max);
     } else if (!compute.is_temporary && count_compute_nodes(nodes) > 1) {

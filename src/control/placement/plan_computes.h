@@ -29,6 +29,7 @@ struct ComputeNodeView {
   size_t load = 0;  // The number of endpoints that run there, or are about to.
   // The pageservers that the node cannot reach although they are not down, by id, and for how long that has been so.
   std::map<uint64_t, Millis> unreachable_pageservers{};
+  size_t unreachable_safekeepers = 0;  // Those that are down do not count.
 
   bool is_leaving() const { return is_draining || is_stopping; }
 };
@@ -45,6 +46,8 @@ struct ComputeView {
   bool needs_start = false;  // True if it was running before its last move, and has not been started since.
   bool is_busy = false;      // True while a move of the endpoint is in progress, or waits for its retry.
   uint64_t pageserver = 0;
+  bool is_stuck = false;              // See Stalls.
+  std::set<uint64_t> failed_nodes{};  // It was lately stuck on these nodes, or could not move to them.
 
   bool is_active() const { return is_running || needs_start; }
 };
@@ -66,7 +69,7 @@ struct ComputePlan {
   std::vector<ComputeMove> moves{};
   // The nodes that are down and that no brake holds. A sleeping endpoint leaves such a node at its next start.
   std::set<uint64_t> failed_nodes{};
-  // The running endpoints that cannot leave their node, although it is down or cannot reach their pageserver.
+  // The running endpoints that cannot leave their node, although it is down, or they cannot work there.
   std::vector<std::string> unavailable{};
   std::vector<std::string> drain_blocked{};  // The endpoints that cannot leave a draining node.
 };

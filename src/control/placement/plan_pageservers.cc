@@ -97,6 +97,15 @@ class PageserverPlanner {
     }
     if (tenant.in_progress && tenant.in_progress->move.kind == Kind::kFailOver) {
       if (is_dead(tenant.pageserver)) report(Rule::kTenantUnavailable, tenant);
+      if (is_dead(tenant.pageserver)) try_another_target(tenant, keeps_failing);
+      return true;
+    }
+    if (tenant.is_stuck && !tenant.in_progress && tenant.moving_to == 0 && !policy_.is_paused) {
+      if (!planning_.history.failovers.is_due(tenant.id, planning_.now))
+        report(Rule::kRepeatedFailover, tenant);
+      else if (Site* target = choose_target(tenant, destination);
+               target != nullptr && failovers_ < policy_.failovers_max)
+        begin(tenant, Kind::kFailOver, Reason::kStuck, destination, *target);
       return true;
     }
     // A migration waits for its source, so it becomes a failover if the source dies or the migration cannot end.
@@ -104,6 +113,21 @@ class PageserverPlanner {
     if (!is_dead(source) && !(keeps_failing && destination == tenant.pageserver)) return false;
     if (sites_.is_up(destination)) begin(tenant, Kind::kFailOver, Reason::kNone, source, *sites_.find(destination));
     return true;
+  }
+
+  size_t failures_at(const TenantView& tenant, uint64_t id) const {
+    const auto found = planning_.history.failed_targets.find(tenant.id);
+    return tenant.in_progress && found != planning_.history.failed_targets.end() ? found->second.count(id) : 0;
+  }
+
+  void try_another_target(const TenantView& tenant, bool keeps_failing) {
+    const uint64_t from = tenant.destination();
+    const auto& failed = planning_.history.failed_targets;
+    const size_t failures = failed.contains(tenant.id) ? std::min<size_t>(failed.at(tenant.id).size(), 6) : 0;
+    const bool is_overdue = tenant.in_progress->age >= policy_.failover_timeout * (1 << failures);
+    if (policy_.is_paused || !(is_overdue || (keeps_failing && failures_at(tenant, from) == 0))) return;
+    if (Site* target = choose_target(tenant, from))
+      begin(tenant, Kind::kFailOver, Reason::kTargetFailed, from, *target);
   }
 
   void fail_over(const TenantView& tenant, uint64_t from) {
@@ -122,7 +146,7 @@ class PageserverPlanner {
   // does, it returns one that has just returned or is draining, which is better than an outage.
   Site* choose_target(const TenantView& tenant, uint64_t from) {
     const auto rank = [&](const Site& site) {
-      return std::tuple(!site.takes_work(), site.id() != tenant.secondary, site.load);
+      return std::tuple(failures_at(tenant, site.id()), !site.takes_work(), site.id() != tenant.secondary, site.load);
     };
     return sites_.best([from](const Site& site) { return site.id() != from && site.can_serve(); }, rank);
   }

@@ -27,8 +27,9 @@ struct Policy {
   Millis replace_after = std::chrono::minutes(5);
   // The wait when more than half of a role's nodes look down.
   Millis mass_failure_delay = std::chrono::minutes(1);
-  // A tenant that has failed over twice within this time waits as long again.
-  Millis failover_window = std::chrono::minutes(10);
+  // A tenant that has failed over twice within this time waits as long again. The wait doubles, up to 16 times that,
+  // for as long as it fails again soon after each failover.
+  Millis failover_window = std::chrono::seconds(30);
   Millis new_safekeeper_interval = std::chrono::minutes(10);  // For each node, and for each replaced safekeeper.
   Millis migration_retry_delay = std::chrono::minutes(1);     // After a migration was called off.
 
@@ -36,6 +37,9 @@ struct Policy {
   size_t failovers_max = 32, repairs_max = 8, gradual_moves_max = 2;
   // After this many failed attempts, a change of members is aborted and a tenant goes back to its pageserver.
   unsigned attempts_max = 3;
+  // A failover that has not finished after this long tries another target. The time doubles with each target, because a
+  // large tenant may only be slow.
+  Millis failover_timeout = std::chrono::seconds(8);
 
   bool replaces_safekeepers = true;  // If false, a member that is down or has lost its copy is not replaced.
   bool is_paused = false;            // If true, no move begins. Moves in progress finish or are aborted.

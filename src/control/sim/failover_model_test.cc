@@ -1,7 +1,7 @@
-// Goal: whichever nodes fail, an endpoint loses no acknowledged commit, admits no client by outdated rules or
-// passwords, and runs on exactly one node once the faults have ended.
-// Method: a seeded model of three nodes with all roles. It runs the real Detector, plan_computes(), Lease and
-// LeaseWatch. etcd, the safekeepers' elections, the proxies and the computes are reduced to their rules.
+// Goal: whichever nodes fail, an endpoint loses no acknowledged commit, returns no stale read, admits no client by
+// outdated rules or passwords, and runs on exactly one node once the faults have ended. Method: a seeded model of three
+// nodes with all roles. It runs the real Detector, plan_computes(), Lease and LeaseWatch. etcd, the safekeepers'
+// elections, the proxies and the computes are reduced to their rules.
 //
 // HELIUM_FAILOVER_SEED=N runs one schedule and prints its faults and moves.
 
@@ -26,6 +26,7 @@
 #include "control/placement/plan_computes.h"
 #include "node/daemons/lease.h"
 #include "node/endpoints/frozen_records.h"
+#include "control/placement/stalls.h"
 
 namespace helium::controller {
 namespace {
@@ -39,17 +40,19 @@ enum class FailoverBug {
   kReusesStartNumber,           // An endpoint that returns to a node gets the number that it had there.
   kNoSecondFailover,            // The leader waits for a new primary whose node has died during the start.
   kElectsWithOneVote,           // A new primary continues the WAL of a single safekeeper.
-  kMinorityGrantsLease,         // A control node grants a lease without having read from etcd.
+  kMinorityGrantsLease,         // One control node grants a lease alone.
   kSafekeepersIgnoreExclusion,  // Safekeeper nodes grant a lease to an excluded node.
   kServesAfterRebootAtOnce,     // A node that has booted assumes that it has a lease.
   kRouteNotCompared,            // The relay accepts a request from a proxy with another version of the route.
   kThawKeepsCopyOfRoles,        // The copy of roles stays when the compute wakes.
   kCountsItsOwnPause,           // A control node counts the time of its own pause as the silence of others.
+  kSuccessorDoesNotWait,        // A new primary starts while the old one's lease may be valid.
+  kIgnoresProgress,             // An endpoint stays on a node that reports, although it cannot commit there.
   kCount
 };
 
 class FailoverModel {
-  static constexpr size_t kNodes = 3, kStepsMax = 192;
+  static constexpr size_t kNodes = 3, kStepsMax = 256;
   static constexpr Millis kLeaderLease = 3s;
   static constexpr uint64_t kTermsPerStart = 1000;
   using Commits = std::bitset<kStepsMax>;  // Bit N stands for the commit that a client sent in step N.
@@ -57,6 +60,8 @@ class FailoverModel {
  public:
   FailoverModel(uint64_t seed, FailoverBug bug, bool is_traced = false)
       : random_(static_cast<uint32_t>(seed * 7919)), bug_(bug), is_traced_(is_traced) {
+    for (size_t i = 0; i < kNodes; ++i)
+      grantors_.insert({{state::NodeRole::kControl, i}, {state::NodeRole::kSafekeeper, i}});
     policy_.return_delay = 2s;
     policy_.mass_failure_delay = 8s;
     policy_.failover_window = 10s;
@@ -72,8 +77,13 @@ class FailoverModel {
     }
     has_faults_ = false;
     cut_until_ = {};
-    for (Node& each : nodes_) each.down_until = each.paused_until = each.control_cut_until = {};
-    for (size_t quiet = 0; quiet < 12 && error_.empty(); ++step_) {
+    for (Node& each : nodes_)
+      each.down_until = each.paused_until = each.control_cut_until = each.disk_fails_until = each.wal_blocked_until =
+          each.lossy_until = each.crashes_until = {};
+    // One partial failure may last, and must not keep the endpoint from committing.
+    const bool has_lasting_fault = one_in(4);
+    if (has_lasting_fault) nodes_[stored_.node].wal_blocked_until = Millis::max();
+    for (size_t quiet = 0; quiet < (has_lasting_fault ? 50 : 24) && error_.empty(); ++step_) {
       const uint64_t revision = stored_.revision;
       tick();
       quiet = stored_.revision == revision ? quiet + 1 : 0;
@@ -91,6 +101,7 @@ class FailoverModel {
     uint64_t revision = 0, route_position = 0, start = 1;
     size_t node = 0;
     bool needs_start = true;
+    std::bitset<kNodes> replaced{};  // The primary waits until these nodes have stopped serving.
     std::array<bool, kNodes> is_excluded{};
     std::array<uint64_t, kNodes> exclusions{}, last_start{1};
   };
@@ -104,12 +115,14 @@ class FailoverModel {
     bool is_elected = false, is_frozen = false;
     uint64_t wal_term = 0;
     Commits wal{};
+    Millis progress_at{}, hung_since = Millis::max();
   };
   // What helium_control loses when it exits.
   struct Control {
     placement::Detector detector;
     std::vector<placement::Report> reports;
     placement::ComputeHistory history;
+    placement::Stalls stalls;
     Millis listening_since{}, renewed_at{};
     uint64_t epoch = 0;  // Not 0 while it believes that it is the leader.
     std::vector<node::LeaseWatch> watches;
@@ -121,12 +134,18 @@ class FailoverModel {
   struct Node {
     Millis down_until{}, paused_until{};
     Millis control_cut_until{};  // Until then, the node reaches storage but neither etcd nor other control nodes.
-    Stored replica, orders;      // The first is the control node's copy, and the second is the agent's.
+    Millis disk_fails_until{};   // Until then, the disk is full, read-only or hangs, so nothing is stored.
+    Millis wal_blocked_until{};  // Until then, the node cannot reach the WAL ports of the others.
+    Millis lossy_until{}, crashes_until{};
+    std::map<std::pair<state::NodeRole, size_t>, node::LeaseGrants> grants;
+    Millis booted_at{};
+    Stored replica, orders;  // The first is the control node's copy, and the second is the agent's.
     Safekeeper safekeeper;
     std::optional<CopyOfRoles> roles;
     uint64_t complete_position = 0;  // A leader has concluded that the node never serves with an older route.
     Control control;
     node::Lease lease;
+    Millis lease_end{};
     std::optional<Compute> compute;
   };
 
@@ -138,7 +157,7 @@ class FailoverModel {
 
   // -- Faults and the network --
   void inject_fault() {
-    const size_t i = one_in(2) ? stored_.node : below(kNodes), fault = below(6);
+    const size_t i = one_in(2) ? stored_.node : below(kNodes), fault = below(11);
     const Millis until = now_ + std::chrono::seconds(2 + below(16));
     if (is_traced_) fmt::print("{} s: fault {} on node {} until {}\n", now_ / 1s, fault, i, until / 1s);
     Node& victim = nodes_[i];
@@ -148,7 +167,9 @@ class FailoverModel {
         victim.compute.reset();
         victim.control = {};
         victim.lease = {};
-        if (bug_ == FailoverBug::kServesAfterRebootAtOnce) victim.lease.on_control_grant(until);
+        victim.lease_end = bug_ == FailoverBug::kServesAfterRebootAtOnce ? until + node::kLeaseDuration : Millis();
+        victim.grants.clear();
+        victim.booted_at = until;
         break;
       case 1: victim.paused_until = until; break;
       case 2:
@@ -156,21 +177,45 @@ class FailoverModel {
         break;
       case 3: cut_until_[i][below(kNodes)] = until; break;
       case 4: victim.control_cut_until = until; break;
+      case 5: victim.disk_fails_until = until; break;
+      case 6: victim.wal_blocked_until = until; break;
+      case 7: victim.lossy_until = until; break;
+      case 8: victim.crashes_until = until; break;
+      case 9:
+        if (victim.compute) victim.compute->hung_since = now_;
+        break;
       default: victim.compute.reset();
     }
   }
   bool runs(size_t i) const { return nodes_[i].down_until <= now_ && nodes_[i].paused_until <= now_; }
   bool reaches(size_t from, size_t to) const {
+    if (from != to && std::max(nodes_[from].lossy_until, nodes_[to].lossy_until) > now_ &&
+        (step_ * 7 + from + to) % 3 == 0)
+      return false;
     return runs(to) && (from == to || std::max(cut_until_[from][to], cut_until_[to][from]) <= now_);
   }
   bool reaches_control(size_t from, size_t to) const {
     return reaches(from, to) &&
            (from == to || std::max(nodes_[from].control_cut_until, nodes_[to].control_cut_until) <= now_);
   }
-  bool reaches_etcd(size_t i) const {
-    return reaches_control(i, (i + 1) % kNodes) || reaches_control(i, (i + 2) % kNodes);
+  bool has_disk(size_t i) const { return nodes_[i].disk_fails_until <= now_; }
+  bool stores_wal(size_t from, size_t to) const {
+    return reaches(from, to) && has_disk(to) && (from == to || nodes_[from].wal_blocked_until <= now_);
   }
-  bool has_lease(size_t i) const { return now_ < nodes_[i].lease.end(node_ids_); }
+  bool reaches_etcd(size_t i) const {
+    return has_disk(i) && (reaches_control(i, (i + 1) % kNodes) || reaches_control(i, (i + 2) % kNodes));
+  }
+  // Returns null if node `from` cannot reach the grantor.
+  node::LeaseGrants* grants_at(size_t from, node::Grantor grantor, size_t holder) {
+    const bool is_control = grantor.first == state::NodeRole::kControl;
+    if (!(is_control ? reaches_control(from, grantor.second) : reaches(from, grantor.second))) return nullptr;
+    Node& own = nodes_[grantor.second];
+    node::LeaseGrants& grants = own.grants.try_emplace({grantor.first, holder}, own.booted_at).first->second;
+    const Stored& known = is_control ? own.replica : own.orders;
+    grants.on_state(known.exclusions[holder], known.is_excluded[holder]);
+    return &grants;
+  }
+  bool has_lease(size_t i) const { return now_ < nodes_[i].lease_end; }
 
   void tick() {
     now_ += 1s;
@@ -195,7 +240,7 @@ class FailoverModel {
     for (size_t other = 0; other < kNodes; ++other) {
       if (!reaches_control(i, other) || (was_paused && other != i)) continue;
       std::erase_if(control.reports, [&](const placement::Report& each) { return each.node == other + 1; });
-      control.reports.push_back({other + 1, now_});
+      control.reports.push_back({other + 1, now_, {}, !has_disk(other)});
     }
     control.detector.update(now_, watched_, control.reports, policy_);
     if (control.epoch != 0) lead(i);  // A leader that was paused acts once more before it notices its lost lease.
@@ -240,16 +285,32 @@ class FailoverModel {
       commit(i, changed);
       return;
     }
+    for (size_t each = 0; each < kNodes; ++each) {
+      if (!changed.replaced[each]) continue;
+      if (each == changed.node || control.watches[each].is_complete(now_, changed.route_position, grantors_))
+        changed.replaced.reset(each);
+    }
+    if (changed.replaced != nodes_[i].replica.replaced) return (void)commit(i, changed);
     std::vector<placement::ComputeNodeView> views(kNodes);
     for (size_t each = 0; each < kNodes; ++each) {
       views[each].id = each + 1;
       views[each].health = control.detector.health(watched_[each].subject);
     }
-    if (!views[changed.node].health.is_down()) return;  // This only saves time.
+    std::vector<placement::WaitingEndpoint> waiting;
+    if (compute && !compute->is_frozen && reaches_control(i, changed.node) && now_ - compute->progress_at > 1s &&
+        bug_ != FailoverBug::kIgnoresProgress)
+      waiting.push_back(
+          {.name = "",
+           .node = changed.node,
+           .commit_wait = now_ - compute->progress_at,
+           .has_safekeepers = std::ranges::count_if(views, [](const auto& each) { return each.health.is_up(); }) > 1});
+    const bool is_stuck = !control.stalls.judge(now_, waiting).endpoints.empty();
+    if (!views[changed.node].health.is_down() && !is_stuck) return;  // This only saves time.
     for (placement::ComputeNodeView& each : views) each.platforms = {{15, "x"}};
     std::array<placement::ComputeView, 1> endpoint;
     endpoint[0].node = changed.node + 1;
     endpoint[0].pg_version = 15;
+    endpoint[0].is_stuck = is_stuck;
     endpoint[0].needs_start = changed.needs_start && bug_ != FailoverBug::kNoSecondFailover;
     endpoint[0].is_running = !changed.needs_start;
     const placement::ComputePlan plan = placement::plan_computes(views, endpoint, control.history, now_, policy_);
@@ -257,6 +318,7 @@ class FailoverModel {
             "an endpoint on a failed node is neither moved nor reported");
     for (const placement::ComputeMove& move : plan.moves) {
       if (move.kind != placement::ComputeMove::Kind::kFailOver) continue;
+      changed.replaced[changed.node] = bug_ != FailoverBug::kSuccessorDoesNotWait;
       changed.node = move.to - 1;
       changed.start = *std::ranges::max_element(changed.last_start) + 1;
       if (bug_ == FailoverBug::kReusesStartNumber && changed.last_start[changed.node] != 0)
@@ -276,7 +338,7 @@ class FailoverModel {
     using enum node::LeaseWatch::Action;
     node::LeaseWatch& watch = nodes_[leader].control.watches[i];
     const Stored& known = nodes_[leader].replica;
-    if (reaches_control(leader, i) && known.revision >= nodes_[i].orders.revision) {
+    if (has_disk(i) && reaches_control(leader, i) && known.revision >= nodes_[i].orders.revision) {
       nodes_[i].orders = known;
       watch.on_position(now_, known.route_position, known.route_position);
     }
@@ -286,43 +348,48 @@ class FailoverModel {
       changed.exclusions[i] += action == kExclude ? 1 : 0;
       commit(leader, changed);
     } else if (known.is_excluded[i]) {
-      size_t refusals = 0;
-      for (size_t each = 0; each < kNodes; ++each) {
-        const Stored& orders = nodes_[each].orders;
-        if (reaches(leader, each) && orders.is_excluded[i] && orders.exclusions[i] == known.exclusions[i]) ++refusals;
+      for (const node::Grantor& each : grantors_) {
+        const node::LeaseGrants* const grants = grants_at(leader, each, i);
+        if (const auto remaining = grants ? grants->time_until_lost(now_, known.exclusions[i]) : std::nullopt)
+          watch.on_refusal(now_, watch.round(), each, *remaining);
       }
-      watch.on_refusals(now_, refusals, kNodes);
     }
-    if (watch.is_complete(now_, known.route_position))
+    if (watch.is_complete(now_, known.route_position, grantors_))
       nodes_[i].complete_position = std::max(nodes_[i].complete_position, known.route_position);
   }
 
   // -- Nodes --
   void renew_lease(size_t i) {
-    for (size_t grantor = 0; grantor < kNodes; ++grantor) {
-      const bool is_current = reaches_etcd(grantor);
-      if (reaches_control(i, grantor) && (is_current || bug_ == FailoverBug::kMinorityGrantsLease) &&
-          !(is_current ? stored_ : nodes_[grantor].replica).is_excluded[i])
-        nodes_[i].lease.on_control_grant(now_);
-      if (reaches(i, grantor) &&
-          (!nodes_[grantor].orders.is_excluded[i] || bug_ == FailoverBug::kSafekeepersIgnoreExclusion))
-        nodes_[i].lease.on_safekeeper_grant(grantor + 1, now_);
+    if (!has_faults_ && nodes_[i].lease_end > now_ + 1s) return;  // This only saves time.
+    for (const node::Grantor& each : grantors_) {
+      node::LeaseGrants* const grants = grants_at(i, each, i);
+      const bool is_careless =
+          bug_ == FailoverBug::kSafekeepersIgnoreExclusion && each.first == state::NodeRole::kSafekeeper;
+      if (grants != nullptr && (grants->grant(now_) || is_careless)) nodes_[i].lease.on_grant(each, now_);
     }
+    nodes_[i].lease_end = bug_ == FailoverBug::kMinorityGrantsLease
+                              ? nodes_[i].lease.end({{state::NodeRole::kControl, i}})
+                              : nodes_[i].lease.end(grantors_);
   }
 
   void launch(Node& own) {
     if (bug_ != FailoverBug::kThawKeepsCopyOfRoles) own.roles.reset();
     if (own.compute) {
       own.compute->is_frozen = false;
+      own.compute->progress_at = now_;
       return;
     }
-    own.compute = Compute{.start = own.orders.start, .term = own.orders.start * kTermsPerStart + step_};
+    own.compute =
+        Compute{.start = own.orders.start, .term = own.orders.start * kTermsPerStart + step_, .progress_at = now_};
   }
 
   void run_compute(size_t i) {
     Node& own = nodes_[i];
     if (own.compute && (own.orders.node != i || own.orders.start != own.compute->start)) own.compute.reset();
-    if (own.orders.node == i && own.orders.needs_start && !own.compute && has_lease(i)) launch(own);
+    if (own.orders.node == i && own.orders.needs_start && own.orders.replaced.none() && !own.compute && has_lease(i))
+      launch(own);
+    if (own.compute && (own.compute->hung_since <= now_ - 10s || (own.crashes_until > now_ && one_in(2))))
+      own.compute.reset();
     if (!own.compute || own.compute->is_frozen) return;
     Compute& compute = *own.compute;
     if (!compute.is_elected) return collect_vote(i, compute);
@@ -336,7 +403,7 @@ class FailoverModel {
   void collect_vote(size_t i, Compute& compute) {
     for (size_t n = 0, voter = below(kNodes); n < kNodes; ++n, voter = (voter + 1) % kNodes) {
       Safekeeper& safekeeper = nodes_[voter].safekeeper;
-      if (compute.votes[voter] || !reaches(i, voter) || safekeeper.promised_term > compute.term) continue;
+      if (compute.votes[voter] || !stores_wal(i, voter) || safekeeper.promised_term > compute.term) continue;
       safekeeper.promised_term = compute.term;
       compute.votes.set(voter);
       if (std::pair(safekeeper.wal_term, safekeeper.wal.count()) > std::pair(compute.wal_term, compute.wal.count()))
@@ -349,13 +416,14 @@ class FailoverModel {
   }
 
   // Returns true if most safekeepers have the compute's WAL.
-  bool replicate(size_t i, const Compute& compute) {
+  bool replicate(size_t i, Compute& compute) {
     size_t copies = 0;
     for (size_t each = 0; each < kNodes; ++each) {
-      if (!reaches(i, each) || nodes_[each].safekeeper.promised_term > compute.term) continue;
+      if (!stores_wal(i, each) || nodes_[each].safekeeper.promised_term > compute.term) continue;
       nodes_[each].safekeeper = {compute.term, compute.term, compute.wal};
       ++copies;
     }
+    if (copies > kNodes / 2) compute.progress_at = now_;
     return copies > kNodes / 2;
   }
 
@@ -372,12 +440,13 @@ class FailoverModel {
     if (!target.compute || target.compute->is_frozen) {
       if (target.roles && target.roles->start == stored_.start)
         require(target.roles->password >= password_in(acknowledged_), "an old password is accepted");
-      if (has_faults_ && !one_in(3)) return false;
+      if (target.orders.replaced.any() || (has_faults_ && !one_in(3))) return false;
       launch(target);
       ++wakes;
     }
     Compute& compute = *target.compute;
-    if (!compute.is_elected) return false;
+    if (!compute.is_elected || compute.hung_since <= now_ || compute.start != target.orders.start) return false;
+    require((acknowledged_ & ~compute.wal).none(), "a read is stale");
     compute.wal.set(step_);
     if (!replicate(route.node, compute)) return false;
     acknowledged_ |= compute.wal;
@@ -398,7 +467,7 @@ class FailoverModel {
   const FailoverBug bug_;
   const bool is_traced_;
   placement::Policy policy_;
-  const std::set<state::NodeId> node_ids_{1, 2, 3};
+  std::set<node::Grantor> grantors_;
   std::vector<placement::Detector::Watched> watched_;
   std::string error_;
   size_t step_ = 0;

@@ -15,6 +15,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/operations/operation_store.h"
 #include "control/store/endpoint_records.h"
+#include "control/core/computes/replaced_primaries.h"
 
 namespace helium::control {
 namespace {
@@ -69,6 +70,7 @@ LeaderSimulation::LeaderSimulation(uint32_t seed, size_t node_count, Bug bug)
   simulated_election = [](const TenantTimelineId& id, uint64_t number) {
     return running_simulation->elect(id, number);
   };
+  wait_for_routes_at = [](state::NodeId, Timeout) { return true; };  // failover_model_test.cc has the leases.
   create_cluster(node_count);
   state::Cluster::on_change = [](const state::Cluster& cluster, const state::StateChanges& changes) {
     running_simulation->count_step();
@@ -157,6 +159,8 @@ bool LeaderSimulation::restart_if_crashed() {
 
 Result<http::Response> LeaderSimulation::deliver(const HostPort& server, std::string_view method,
                                                  const std::string& path, const std::string& body) {
+  // The leader's requests to itself, for its findings.
+  if (path == "/v1/node/reports") return fail(ErrorCode::kUnavailable, "the management port is not simulated");
   const MutexLock lock(mutex_);
   const bool is_step = is_serial_change(server, method, path, body);
   if (is_step) count_step();
@@ -166,6 +170,8 @@ Result<http::Response> LeaderSimulation::deliver(const HostPort& server, std::st
   const Fault fault = random() % 100 < fault_percent ? static_cast<Fault>(random() % kNone) : kNone;
   if (has_crashed_ || cut_off.contains(node) || fault == kLost) return fail(ErrorCode::kUnavailable, "no connection");
   if (bug_ == Bug::kEndHasNoEffect && body.contains(R"("action":"end")")) return http::Response{200, "{}\n"};
+  if (no_store.contains(node) && path.ends_with("/attach"))
+    return fail(ErrorCode::kTimeout, "the object store does not respond");
   const auto serve = [=, this, verb = std::string(method)] { return daemons.serve(server, verb, path, body); };
   if (fault == kLate) late_requests_.emplace(std::chrono::steady_clock::now() + Timeout(random() % 5000), serve);
   const http::Response response = fault == kLate ? http::Response() : serve();
@@ -313,6 +319,7 @@ std::string LeaderSimulation::find_unsettled() {
 
 std::string LeaderSimulation::finish() {
   cut_off.clear();
+  no_store.clear();
   fault_percent = 0;
   steps_until_crash = -1;
   run_for(late_requests_.empty() ? 2s : 6s);

@@ -102,6 +102,7 @@ void inject_random_fault(LeaderSimulation& leader) {
   else
     host.agents.clear();  // They suspend themselves, or the node restarts.
   host.boots += kind == 11;
+  if (kind == 9) leader.no_store = {id};
 }
 
 std::string run_leader_schedule(uint32_t seed, LeaderBug bug = LeaderBug::kNone) {
@@ -132,6 +133,20 @@ void run_leader_schedules(uint32_t count) {
 
 TEST(LeaderModel, SchedulesKeepTheInvariants) { run_leader_schedules(kSanitized ? 5 : 20); }
 TEST(LeaderModel, LongSeriesOfSchedulesKeepsTheInvariants) { run_leader_schedules(kSanitized ? 50 : 1000); }
+
+TEST(LeaderModel, AFailoverThatFailsTriesAnotherTarget) {
+  for (const state::NodeId offset : {1, 2}) {  // One of the two is the secondary.
+    LeaderSimulation leader(1);
+    SimulatedUser user{leader};
+    leader.run_for(5s);
+    const state::NodeId source = leader.state().tenants.at(0).pageserver;
+    leader.cut_off = {source};
+    leader.no_store = {2 + (source - 2 + offset) % 3};
+    for (int second = 0; second < 20; ++second) leader.run_for(1s);
+    EXPECT_EQ(leader.state().tenants.at(0).pageserver, 2 + (source + 1 - offset) % 3);
+    EXPECT_EQ(user.finish(), "");
+  }
+}
 
 TEST(LeaderModel, EachPlantedBugIsFound) {
   for (int bug = 1; bug < static_cast<int>(LeaderBug::kCount); ++bug) {

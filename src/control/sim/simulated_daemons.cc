@@ -40,6 +40,7 @@ Result<json> SimulatedDaemons::serve_pageserver(const Call& call) {
   Node& host = nodes.at(call.node);
   json result = json::object();
   if (route.starts_with("GET postgres/")) return json{{"platform", platforms.begin()->second}};
+  if (route == "GET tenant") return json::array();  // It lists no problems.
   if (route == "POST tenant") {
     tenants.try_emplace(parse_tenant_id(call.body.value("new_tenant_id", "")).value(), Claim{call.node});
     return result;

@@ -57,7 +57,9 @@ std::vector<Daemon> front_daemons(const state::ClusterDir& cluster) {
   }
   for (const std::string& range : config.load_balancers) proxy.add_option("--load-balancer", range);
   for (const std::string& range : config.local_networks) proxy.add_option("--local-network", range);
-  proxy.add_option("--public-host", config.public_address.substr(0, config.public_address.find(':')));
+  proxy.add_option("--public-host", config.public_address.empty()
+                                        ? cluster.config.host
+                                        : config.public_address.substr(0, config.public_address.find(':')));
   daemons.push_back(std::move(proxy));
   return daemons;
 }

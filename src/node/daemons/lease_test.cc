@@ -15,7 +15,15 @@
 namespace helium::node {
 namespace {
 
-enum class LeaseBug { kNone, kCountsFromResponse, kOneSafekeeperGrants, kOneRefusalSuffices, kReadmitsAnOutdatedNode };
+enum class LeaseBug {
+  kNone,
+  kCountsFromResponse,
+  kOneSafekeeperGrants,
+  kOneRefusalSuffices,
+  kReadmitsAnOutdatedNode,
+  kRestartForgetsGrants,
+
+};
 
 class LeaseModel {
  public:
@@ -29,13 +37,13 @@ class LeaseModel {
       while (!messages_.empty() && messages_.begin()->first <= now_) messages_.extract(messages_.begin()).mapped()();
       if (now_ % 500 == 0) run_node();
       if (now_ % 200 == 0) run_leader();
-      if (may_serve() && applied_ < complete_) return false;
+      if (applied_ < complete_ && may_serve()) return false;
     }
     return true;
   }
   bool may_serve() const {
-    if (bug_ != LeaseBug::kOneSafekeeperGrants) return node_time() < lease_.end({1, 2, 3});
-    return node_time() < lease_.end({1});
+    if (bug_ != LeaseBug::kOneSafekeeperGrants) return node_time() < lease_.end(grantors_);
+    return node_time() < lease_.end({grantor_at(1)});
   }
   int completions_by_exclusion = 0;
 
@@ -48,6 +56,13 @@ class LeaseModel {
     bool is_excluded = false;
   };
 
+  static Grantor grantor_at(size_t index) {
+    return {index == 0 ? state::NodeRole::kControl : state::NodeRole::kSafekeeper, index};
+  }
+  LeaseGrants& grants_of(size_t index) {
+    grants_[index].on_state(stored_[index].count, stored_[index].is_excluded);
+    return grants_[index];
+  }
   int64_t draw(int64_t limit) { return static_cast<int64_t>(random_() % static_cast<uint64_t>(limit)); }
   LeaseTime node_time() const { return LeaseTime(now_ * node_rate_ / 100); }
   void send(size_t link, std::function<void()> deliver) {
@@ -56,6 +71,9 @@ class LeaseModel {
   void inject_faults() {
     if (draw(40) == 0) is_cut_[static_cast<size_t>(draw(kLinks))] = draw(2) == 0;
     if (draw(40) == 0) ++head_;
+    if (draw(100) == 0)
+      grants_[static_cast<size_t>(draw(4))] =
+          LeaseGrants(LeaseTime(bug_ == LeaseBug::kRestartForgetsGrants ? 0 : now_));
   }
 
   void run_node() {
@@ -67,10 +85,10 @@ class LeaseModel {
     });
     for (size_t grantor = 0; grantor < stored_.size(); ++grantor) {
       send(grantor, [this, grantor, requested_at = node_time()] {
-        if (stored_[grantor].is_excluded) return;
+        if (!grants_of(grantor).grant(LeaseTime(now_))) return;
         send(grantor, [this, grantor, requested_at] {
           const LeaseTime start = bug_ == LeaseBug::kCountsFromResponse ? node_time() : requested_at;
-          grantor == 0 ? lease_.on_control_grant(start) : lease_.on_safekeeper_grant(grantor, start);
+          lease_.on_grant(grantor_at(grantor), start);
         });
       });
     }
@@ -79,19 +97,28 @@ class LeaseModel {
   void run_leader() {
     using enum LeaseWatch::Action;
     Exclusion& own = stored_[0];
-    LeaseWatch::Action action = watch_.decide(LeaseTime(now_), own.is_excluded, head_);
+    LeaseWatch::Action action =
+        watch_.decide(LeaseTime(now_), own.is_excluded, head_, /*has_failed=*/now_ % 100'000 < 50'000);
     if (bug_ == LeaseBug::kReadmitsAnOutdatedNode && own.is_excluded && draw(100) == 0) action = kReadmit;
     if (action != kNone) own = {own.revision + 1, own.count + (action == kExclude ? 1 : 0), action == kExclude};
-    size_t refusals = 0;
+
     for (size_t each = 1; each < stored_.size(); ++each) {
       send(3 + each, [this, each, orders = own] {
         if (orders.revision > stored_[each].revision) stored_[each] = orders;
       });
-      if (!is_cut_[3 + each] && stored_[each].is_excluded && stored_[each].count == own.count) ++refusals;
     }
-    if (bug_ == LeaseBug::kOneRefusalSuffices) refusals *= 2;
-    if (own.is_excluded) watch_.on_refusals(LeaseTime(now_), refusals, 3);
-    if (complete_ == head_ || !watch_.is_complete(LeaseTime(now_), head_)) return;
+    for (size_t each = 0; own.is_excluded && each < stored_.size(); ++each) {
+      const auto remaining = grants_of(each).time_until_lost(LeaseTime(now_), own.count);
+      if (!remaining || watch_.has_refusal_of(grantor_at(each))) continue;
+      const auto deliver = [this, each, remaining, round = watch_.round()] {
+        watch_.on_refusal(LeaseTime(now_), round, grantor_at(each), *remaining);
+      };
+      each == 0 ? deliver() : send(3 + each, deliver);
+    }
+    if (complete_ == head_ ||
+        !watch_.is_complete(LeaseTime(now_), head_,
+                            bug_ == LeaseBug::kOneRefusalSuffices ? std::set{grantor_at(0), grantor_at(1)} : grantors_))
+      return;
     complete_ = head_;
     if (reported_ < head_) ++completions_by_exclusion;
   }
@@ -103,6 +130,8 @@ class LeaseModel {
   std::array<bool, kLinks> is_cut_{};
   std::multimap<int64_t, std::function<void()>> messages_;
   std::array<Exclusion, 4> stored_{};  // At the leader, and at each safekeeper node.
+  const std::set<Grantor> grantors_{grantor_at(0), grantor_at(1), grantor_at(2), grantor_at(3)};
+  std::vector<LeaseGrants> grants_{4, LeaseGrants(LeaseTime(0))};
   Lease lease_;
   LeaseWatch watch_{LeaseTime(0)};
   uint64_t head_ = 0, applied_ = 0, reported_ = 0, complete_ = 0;
@@ -121,10 +150,22 @@ TEST(NodeLease, ANodeNeverServesWithoutACompleteChange) {
 
 TEST(NodeLease, TheModelFindsEachPlantedBug) {
   using enum LeaseBug;
-  for (const LeaseBug bug : {kCountsFromResponse, kOneSafekeeperGrants, kOneRefusalSuffices, kReadmitsAnOutdatedNode}) {
+  for (const LeaseBug bug : {kCountsFromResponse, kOneSafekeeperGrants, kOneRefusalSuffices, kReadmitsAnOutdatedNode,
+                             kRestartForgetsGrants}) {
     uint64_t seed = 0;
     while (seed < 500 && LeaseModel(seed, bug).run()) ++seed;
     EXPECT_LT(seed, 500u) << "bug " << static_cast<int>(bug);
+  }
+}
+
+TEST(NodeLease, ALateRefusalDoesNotCountForTheNextExclusion) {
+  const Grantor grantor{state::NodeRole::kControl, 1};
+  LeaseWatch watch(LeaseTime(0));
+  const uint64_t earlier = watch.round();
+  ASSERT_EQ(watch.decide(LeaseTime(9000), false, 1), LeaseWatch::Action::kExclude);
+  for (const uint64_t round : {earlier, watch.round()}) {
+    watch.on_refusal(LeaseTime(9000), round, grantor, LeaseTime(0));
+    EXPECT_EQ(watch.is_complete(LeaseTime(9000), 1, {grantor}), round != earlier);
   }
 }
 

@@ -10,15 +10,32 @@
 #include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/state/nodes.h"
+#include "common/wire/agent_heartbeat.h"
 
 namespace helium::node {
+
+// Some values of DaemonReport::error.
+inline constexpr const char* kDaemonIsUnchecked = "it has not been checked yet";
+inline constexpr const char* kDaemonIsNotRunning = "it is not running";
+inline constexpr const char* kDaemonIsSilent = "it does not respond";
 
 struct DaemonReport {
   std::string name;  // The name of its credentials, such as "safekeeper-4", or "control" or "proxy".
   bool is_healthy = false;
-  std::string error{};  // Why it is not healthy.
+  std::string error{};           // Why it is not healthy.
+  uint32_t recent_starts = 0;    // How often helium_node has started it in the last minute.
+  uint32_t recent_refusals = 0;  // How often it has begun to refuse clients in the last minute.
 };
-HELIUM_FIELDS(DaemonReport, name, is_healthy, error)
+HELIUM_FIELDS(DaemonReport, name, is_healthy, error, recent_starts, recent_refusals)
+
+struct DiskReport {
+  uint64_t free_bytes = 0, total_bytes = 0, reserve_bytes = 0;  // They are 0 until the first check.
+  bool is_slow = false;  // True if each of the latest syncs has taken over a second.
+
+  // A pageserver stops writing when half of the reserve is free, and a safekeeper at 16 MB.
+  bool is_full() const { return total_bytes != 0 && free_bytes < std::max<uint64_t>(reserve_bytes / 2, 32 << 20); }
+};
+HELIUM_FIELDS(DiskReport, free_bytes, total_bytes, reserve_bytes, is_slow)
 
 // What a node sends to each control node once a second.
 struct NodeReport {
@@ -34,10 +51,17 @@ struct NodeReport {
   uint32_t cluster_version = 1;  // That of the release (state/release.h).
   // The daemons that still run a program which has been replaced on disk, so their release may be an older one.
   std::vector<std::string> outdated_daemons{};
-  std::set<uint64_t> unreachable_pageservers{};  // The pageservers of other nodes that a compute node cannot reach.
+  // The daemons of other nodes with a port to which this node cannot connect, such as "pageserver-2". The number after
+  // "relay-" and "node-" is that of the node.
+  std::set<std::string> unreachable{};
+  DiskReport disk{};
+  // For how many seconds the object store has not responded, and for how many it has responded without such a gap.
+  uint32_t store_silent_seconds = 0, store_working_seconds = 0;
+  std::map<std::string, wire::EndpointHealth> endpoints{};  // Only those that have something to report.
 };
 HELIUM_FIELDS(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node, key, next_key, started_at_ms,
-              cluster_version, outdated_daemons, unreachable_pageservers)
+              cluster_version, outdated_daemons, unreachable, disk, store_silent_seconds, store_working_seconds,
+              endpoints)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {

@@ -14,6 +14,8 @@ namespace helium::node {
 
 inline constexpr const char* kRoutesPath = "/v1/node/routes";
 inline constexpr const char* kLeasePath = "/v1/node/lease";
+inline constexpr const char* kLeaseEndPath =
+    "/v1/node/lease_end";  // The same messages, with the control plane's token.
 
 // A file in wire::kRoutesDir. A new leader changes it before it writes routes, under an flock of that directory. The
 // relay of its node then discards a response of the previous leader that it has not stored yet.
@@ -37,21 +39,15 @@ HELIUM_FIELDS(RoutesResponse, feed, position, has_more, routes)
 
 struct LeaseRequest {
   state::NodeId node = 0;
+  uint64_t exclusion =
+      0;  // The leader sets it to learn whether the grantor knows of that exclusion. Nothing is granted then.
 };
-HELIUM_FIELDS(LeaseRequest, node)
+HELIUM_FIELDS(LeaseRequest, node, exclusion)
 
 struct LeaseResponse {
   bool is_granted = false;
-  uint64_t exclusions = 0;  // NodeConfig::exclusions, as the grantor has stored it.
+  std::optional<uint32_t> lost_in_ms{};  // See LeaseGrants::time_until_lost().
 };
-HELIUM_FIELDS(LeaseResponse, is_granted, exclusions)
-
-// Returns the response of a grantor that knows these nodes. It refuses a node that it does not know.
-inline LeaseResponse respond_to(const LeaseRequest& request, const std::vector<state::NodeConfig>& nodes) {
-  for (const state::NodeConfig& each : nodes) {
-    if (each.id == request.node) return {!each.is_excluded, each.exclusions};
-  }
-  return {};
-}
+HELIUM_FIELDS(LeaseResponse, is_granted, lost_in_ms)
 
 }  // namespace helium::node

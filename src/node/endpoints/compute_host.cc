@@ -31,6 +31,7 @@
 #include "node/endpoints/old_primaries.h"
 #include "node/endpoints/saved_assignments.h"
 #include "node/endpoints/settings_file.h"
+#include "common/wire/agent_heartbeat.h"
 
 namespace helium::node {
 
@@ -264,7 +265,8 @@ ComputeReply list_saved_assignments(const state::ClusterDir& cluster, bool is_co
     ::lstat((files.dir / "postgresql.auto.conf").c_str(), &settings);
     reply.computes.push_back({name, saved->start_number, is_running, saved->is_ended,
                               credentials ? auth::token_digest(credentials->token) : "",
-                              (settings.st_mtim.tv_sec & UINT32_MAX) * 1'000'000'000 + settings.st_mtim.tv_nsec});
+                              (settings.st_mtim.tv_sec & UINT32_MAX) * 1'000'000'000 + settings.st_mtim.tv_nsec,
+                              !is_running && must_resume_subscriptions(cluster, name)});
   }
   constexpr uint64_t kListsPerPlatforms = 60;
   static std::atomic<uint64_t> lists = 0;
@@ -333,11 +335,10 @@ Result<ComputeReply> execute_compute_order(const state::ClusterDir& cluster, con
 
 void report_unordered_exit() { ++unordered_kills; }
 
-Status kill_without_order(const state::ClusterDir& cluster, const state::Endpoint& endpoint) {
-  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, endpoint.name));
-  HELIUM_TRY(kill_compute(cluster, endpoint));
-  report_unordered_exit();
-  return {};
+bool must_resume_subscriptions(const state::ClusterDir& cluster, const std::string& name) {
+  const fs::path dir = cluster.endpoint_files(name).dir;
+  return ::access((dir / wire::kSubscriberFile).c_str(), F_OK) == 0 &&
+         ::access((dir / wire::kRolesCopy).c_str(), F_OK) != 0;
 }
 
 Status wake_assigned_compute(const state::ClusterDir& cluster, const std::string& name) {

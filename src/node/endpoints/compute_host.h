@@ -22,8 +22,8 @@ Result<LaunchedCompute> start_assigned_compute(const state::ClusterDir& cluster,
                                                bool takes_over);
 // Gives the next list a new instance, so that the leader starts the stopped endpoints that never suspend.
 void report_unordered_exit();
-// Kills a compute on the node's own decision, and reports that.
-Status kill_without_order(const state::ClusterDir& cluster, const state::Endpoint& endpoint);
+// Returns true if the endpoint may have subscriptions, and has not suspended itself.
+bool must_resume_subscriptions(const state::ClusterDir& cluster, const std::string& name);
 // Starts a sleeping endpoint again with its last start number, and waits until it accepts connections. Returns
 // kNotFound if it is not assigned to this node.
 Status wake_assigned_compute(const state::ClusterDir& cluster, const std::string& name);

@@ -17,20 +17,26 @@
 #include "node/endpoints/launch_markers.h"
 #include "node/endpoints/local_limits.h"
 #include "node/endpoints/saved_assignments.h"
+#include "common/io/untrusted_file.h"
+#include "node/daemons/node_messages.h"
+#include "common/wire/route.h"
 
 namespace helium::node {
 namespace {
 
 // No order is on its way for this long.
 constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
-constexpr uint64_t kTicksWithoutLeaseMax = 60;
+
+Mutex running_mutex;
+std::vector<state::Endpoint> running_at_last_tick GUARDED_BY(running_mutex);
+std::map<std::string, wire::EndpointHealth> health_by_endpoint GUARDED_BY(running_mutex);
 
 bool lacks_lease(const state::ClusterDir& cluster) {
   if (!needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
   const Result<std::string> body =
       http::expect_ok(http::request(relay_daemon(cluster).status, "GET", "/v1/status", "", std::chrono::seconds(1)));
   nlohmann::json status = try_parse_json(body.value_or(""));
-  return status.is_object() && status["may_serve"] == false;
+  return !status.is_object() || status["may_serve"] == false;
 }
 
 void remove_old_ended_assignments(const state::ClusterDir& cluster, const std::vector<std::string>& names) {
@@ -64,10 +70,14 @@ std::set<std::string> ComputeMaintenance::possibly_running(const state::ClusterD
 void ComputeMaintenance::tick(const state::ClusterDir& cluster) {
   const std::set<std::string> names = possibly_running(cluster);
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
-  std::vector<state::Endpoint> running, with_ports;
+  std::vector<state::Endpoint> running;
   for (const std::string& name : names) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) {
       remove_launch_marker(cluster, name);
+      // An agent that was killed has left its heartbeat file.
+      if (before.contains(name) && must_resume_subscriptions(cluster, name) &&
+          ::access((cluster.endpoint_files(name).dir / wire::kHeartbeatFile).c_str(), F_OK) == 0)
+        report_unordered_exit();
       continue;
     }
     add_launch_marker(cluster, name);
@@ -82,22 +92,68 @@ void ComputeMaintenance::tick(const state::ClusterDir& cluster) {
     HeartbeatWatch& watch = watches_[name] = before[name];
     if (!saved) continue;
     const state::Endpoint endpoint = saved_endpoint(cluster, name, saved->registration);
-    if (kill_if_hung(cluster, endpoint, watch, agent_timeout())) report_unordered_exit();
-    if (endpoint.pg_port != 0) with_ports.push_back(endpoint);
+    // The state of a process in a sandbox is not visible here, so it gets more time.
+    if (kill_if_hung(cluster, endpoint, watch, process::hang_timeout() * (cluster.config.isolation.enabled ? 2 : 1)))
+      report_unordered_exit();
+
     running.push_back(endpoint);
   }
   update_limits(cluster, running);
   freezer_.tick(cluster, running);
-  // The relay holds back the other clients of a node without a lease. Those of a TCP port could read old rows for ever.
-  ticks_without_lease_ = !with_ports.empty() && lacks_lease(cluster) ? ticks_without_lease_ + 1 : 0;
-  for (const state::Endpoint& endpoint : with_ports) {
-    if (ticks_without_lease_ >= kTicksWithoutLeaseMax && kill_without_order(cluster, endpoint))
-      log::info("stopped an endpoint with a TCP port, because the node has no lease", {{"endpoint", endpoint.name}});
+  {
+    const MutexLock lock(running_mutex);
+    running_at_last_tick = std::move(running);
   }
   if (!sweep_.is_due()) return;
   const std::vector<std::string> all = saved_assignment_names(cluster);
   remove_old_ended_assignments(cluster, all);
   sweep_.on_scanned(all.size());
+}
+
+void watch_running_endpoints(const state::ClusterDir& cluster) {
+  static unsigned checks_without_lease = 0;
+  static auto leased_at = std::chrono::steady_clock::now();
+  // A launch can be earlier than its route, so only a change of the route counts.
+  static std::set<std::string> routed_here;
+  const std::set<std::string> routed_before = std::exchange(routed_here, {});
+  MutexLock lock(running_mutex);
+  const std::vector<state::Endpoint> running = running_at_last_tick;
+  lock.unlock();
+  const auto has_port = [](const state::Endpoint& each) { return each.pg_port != 0; };
+  checks_without_lease = std::ranges::any_of(running, has_port) && lacks_lease(cluster) ? checks_without_lease + 1 : 0;
+  const auto now = std::chrono::steady_clock::now();
+  if (checks_without_lease == 0) leased_at = now;
+  const auto must_end = [&](const state::Endpoint& each) {
+    // A replica is allowed to lag, so it gets more time.
+    if (checks_without_lease > 1 &&
+        now - leased_at >= (each.is_primary() ? kPortsClosedAfter - std::chrono::seconds(1) : std::chrono::seconds(60)))
+      return true;
+    if (!needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
+    const auto route =
+        wire::parse_route(read_text_file(cluster.dir() / wire::kRoutesDir / (each.id() + ".json")).value_or(""));
+    if (route && route->node == cluster.config.own_node) routed_here.insert(each.name);
+    return route && route->node != cluster.config.own_node && routed_before.contains(each.name);
+  };
+  std::map<std::string, wire::EndpointHealth> healths;
+  for (const state::Endpoint& endpoint : running) {
+    const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
+    if (has_port(endpoint) && must_end(endpoint) && process::signal_daemon(files.pid_file, SIGKILL)) {
+      log::info("stopped an endpoint with a TCP port, because it has moved or the node has no lease",
+                {{"endpoint", endpoint.name}});
+      report_unordered_exit();
+    }
+    const std::string text =
+        read_untrusted_file(files.dir / wire::kHeartbeatFile, wire::kHeartbeatBytesMax).value_or("");
+    if (text.empty()) continue;
+    if (const auto health = decode_message<wire::EndpointHealth>(text)) healths[endpoint.name] = *health;
+  }
+  lock.lock();
+  health_by_endpoint = std::move(healths);
+}
+
+std::map<std::string, wire::EndpointHealth> reported_endpoint_health() {
+  const MutexLock lock(running_mutex);
+  return health_by_endpoint;
 }
 
 }  // namespace helium::node

@@ -10,10 +10,11 @@
 #include "node/endpoints/cache_budget.h"
 #include "node/endpoints/freezer.h"
 #include "node/endpoints/hung_agents.h"
+#include "common/wire/agent_heartbeat.h"
 
 namespace helium::node {
 
-// Gives running agents the node's current trusted keys, freezes idle ones, kills those that hang or must not serve, and
+// Gives running agents the node's current trusted keys, freezes idle ones, kills those that hang, and
 // deletes the files of ended assignments. Call tick() about once a second, from one thread. The next call repeats
 // whatever has failed.
 class ComputeMaintenance {
@@ -29,7 +30,16 @@ class ComputeMaintenance {
   std::map<std::string, HeartbeatWatch> watches_;
   Freezer freezer_;
   SlowScan full_check_{std::chrono::seconds(0)}, sweep_{std::chrono::minutes(10)};
-  uint64_t ticks_without_lease_ = 0;
 };
+
+// The clients of an endpoint's own TCP port bypass the relay. A node kills such a PostgreSQL within this time after its
+// lease has ended, or its route has changed.
+inline constexpr std::chrono::seconds kPortsClosedAfter{8};
+
+// Reads the heartbeats of the running agents, and ends the endpoints with a TCP port if the node has no lease. It
+// writes no file and takes no lock, so it works while the disk hangs. Call it once a second, from one thread.
+void watch_running_endpoints(const state::ClusterDir& cluster);
+// Returns NodeReport::endpoints as of that function's last call. Thread safe.
+std::map<std::string, wire::EndpointHealth> reported_endpoint_health();
 
 }  // namespace helium::node

@@ -63,9 +63,11 @@ struct ListedCompute {
   bool is_running = false;
   bool is_ended = false;  // True if only the endpoint's directory is left.
   std::string token_digest{};
-  int64_t settings_written_ns = 0;  // When ALTER SYSTEM last wrote its file, or 0.
+  int64_t settings_written_ns = 0;     // When ALTER SYSTEM last wrote its file, or 0.
+  bool is_stopped_subscriber = false;  // See must_resume_subscriptions().
 };
-HELIUM_FIELDS(ListedCompute, name, start_number, is_running, is_ended, token_digest, settings_written_ns)
+HELIUM_FIELDS(ListedCompute, name, start_number, is_running, is_ended, token_digest, settings_written_ns,
+              is_stopped_subscriber)
 
 struct ComputeReply {
   int64_t pid = 0;                         // kStart, kUpdate, kFind, kStop. It is 0 if no agent runs.

@@ -22,9 +22,8 @@
 namespace helium::node {
 namespace {
 
-constexpr Timeout kDefaultAgentTimeout = std::chrono::seconds(20);
 constexpr Timeout kKilledAgentTimeout = std::chrono::seconds(10);
-constexpr Timeout kLongestObservedGap = std::chrono::seconds(2);
+
 constexpr Timeout kStopPollInterval = std::chrono::milliseconds(500);
 
 std::optional<HeartbeatWatch::Heartbeat> read_heartbeat(const process::DaemonFiles& files) {
@@ -56,32 +55,11 @@ using nlohmann::json;
 
 }  // namespace
 
-Timeout agent_timeout() {
-  const char* text = std::getenv("HELIUM_AGENT_TIMEOUT_SECONDS");
-  const std::string_view value = text == nullptr ? "" : text;
-  uint32_t seconds = 0;
-  const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), seconds);
-  if (error != std::errc() || end != value.data() + value.size()) return kDefaultAgentTimeout;
-  return std::chrono::seconds(seconds);
-}
-
-bool waits_for_disk(pid_t pid) {
-  std::error_code error;
-  std::filesystem::directory_iterator thread(fmt::format("/proc/{}/task", pid), error);
-  for (; !error && thread != std::filesystem::directory_iterator(); thread.increment(error)) {
-    if (read_text_file(thread->path() / "status").value_or("").find("\nState:\tD") != std::string::npos) return true;
-  }
-  return false;
-}
-
 Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat) {
-  if (heartbeat && heartbeat == last_)
-    unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
-  else
-    unchanged_ = {};
-  last_ = heartbeat;
-  observed_at_ = now;
-  return std::chrono::duration_cast<Timeout>(unchanged_);
+  if (std::exchange(last_, heartbeat) == heartbeat && heartbeat)
+    return hang_.on_no_progress(now, process::read_process_state(heartbeat->pid));
+  hang_.on_progress(now);
+  return {};
 }
 
 bool wait_for_stop_or_kill(const state::ClusterDir& cluster, const state::Endpoint& endpoint, Timeout timeout) {
@@ -89,7 +67,7 @@ bool wait_for_stop_or_kill(const state::ClusterDir& cluster, const state::Endpoi
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   // Kill a hung agent sooner than its node would, so that the leader does not restart an endpoint that is
   // being stopped.
-  const Timeout limit = agent_timeout() * 2 / 5;
+  const Timeout limit = process::hang_timeout() * 4 / 5;
   const std::optional<pid_t> pid = process::running_pid(files.pid_file);
   const Clock::time_point start_time = Clock::now();
   std::optional<HeartbeatWatch::Heartbeat> first_heartbeat = read_heartbeat(files);
@@ -101,8 +79,7 @@ bool wait_for_stop_or_kill(const state::ClusterDir& cluster, const state::Endpoi
     const std::optional<HeartbeatWatch::Heartbeat> heartbeat =
         limit > Timeout(0) ? read_heartbeat(files) : std::nullopt;
     const bool is_overdue = watch.observe(now, heartbeat) >= limit && heartbeat;
-    if (is_overdue && waits_for_disk(heartbeat->pid)) {
-      watch = {};
+    if (heartbeat && process::read_process_state(heartbeat->pid) == process::ProcessState::kWaitsForDisk) {
       // The agent is only waiting for the disk, so do not kill it, and let this function return false after `timeout`.
       first_heartbeat.reset();
     } else if (is_overdue) {
@@ -124,7 +101,7 @@ bool kill_if_hung(const state::ClusterDir& cluster, const state::Endpoint& endpo
   const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(files);
   if (limit == Timeout(0) || watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) return false;
   watch = {};
-  if (waits_for_disk(heartbeat->pid)) return false;
+
   log::warn("killing an agent that does not respond", {{"endpoint", endpoint.name}, {"pid", heartbeat->pid}});
   return kill_hung_agent(endpoint, files);
 }

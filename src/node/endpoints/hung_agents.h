@@ -10,18 +10,11 @@
 
 #include "common/state/cluster_dir.h"
 #include "common/state/endpoint.h"
+#include "common/process/hang_watch.h"
 
 namespace helium::node {
 
-// Returns how long a heartbeat may be missing before the agent is replaced: 20 s, or HELIUM_AGENT_TIMEOUT_SECONDS.
-// Zero turns the detection off.
-Timeout agent_timeout();
-
-// Returns true if a thread of the process is in an uninterruptible wait (state D in proc(5)). A saturated or frozen
-// file system delays the heartbeat of a healthy agent in this way, and a new agent would have to wait just the same.
-bool waits_for_disk(pid_t pid);
-
-// Measures for how long the heartbeat of one agent has not changed. It does no I/O.
+// Measures for how long the heartbeat of one agent has not changed.
 class HeartbeatWatch {
  public:
   using Clock = std::chrono::steady_clock;
@@ -32,14 +25,12 @@ class HeartbeatWatch {
   };
 
   // Records an observation, and returns the time for which `heartbeat` has been the same. An empty `heartbeat` means
-  // that no agent runs or that it has no heartbeat file. A gap between two observations counts as two seconds at most,
-  // because the agent may have been paused together with the observer.
+  // that no agent runs or that it has no heartbeat file. process::HangWatch explains which time counts.
   Timeout observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat);
 
  private:
   std::optional<Heartbeat> last_;
-  Clock::time_point observed_at_;
-  Clock::duration unchanged_{};
+  process::HangWatch hang_;
 };
 
 // Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,

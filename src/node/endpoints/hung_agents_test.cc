@@ -49,7 +49,7 @@ TEST(WaitsForDisk, SeesAnUninterruptibleThreadButNotAStoppedProcess) {
   });
   const auto becomes = [](pid_t pid, bool expected) {
     for (int tries = 0; tries < 3000; ++tries, std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
-      if (waits_for_disk(pid) == expected) return true;
+      if ((process::read_process_state(pid) == process::ProcessState::kWaitsForDisk) == expected) return true;
     }
     return false;
   };

@@ -6,6 +6,7 @@
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "node/daemons/relay_messages.h"
+#include "node/daemons/periodic_request.h"
 
 namespace helium::relay {
 namespace {
@@ -30,10 +31,13 @@ LeaseRenewal::LeaseRenewal(const KnownNodes& nodes) : nodes_(nodes) {
 
 bool LeaseRenewal::may_serve() const { return !is_needed_ || boot_time() < end_.load(); }
 
+bool LeaseRenewal::is_in_contact() const { return !is_held_ || boot_time() < end_.load(); }
+
 void LeaseRenewal::renew() {
   using enum state::NodeRole;
   is_needed_ = node::needs_lease(nodes_.all(), nodes_.own());
-  if (!is_needed_) return;
+  is_held_ = node::holds_lease(nodes_.all(), nodes_.own());
+  if (!is_held_) return;
   const bool ends_soon = end_.load() - boot_time() < kUseSafekeepersWithin;
   if (rounds_++ % 2 == 0 || ends_soon) {
     for (const state::NodeConfig& each : nodes_.with_role(kControl)) request_in_background(each, kControl);
@@ -53,18 +57,13 @@ void LeaseRenewal::request_in_background(const state::NodeConfig& grantor, state
     const std::string request = node::encode_message(node::LeaseRequest{nodes_.own()});
     const node::LeaseTime requested_at = boot_time();
     const Result<std::string> body =
-        http::expect_ok(http::request(address, "POST", node::kLeasePath, request, node::kLeaseDuration));
-    std::set<state::NodeId> safekeeper_nodes;
-    for (const state::NodeConfig& each : nodes_.with_role(state::NodeRole::kSafekeeper))
-      safekeeper_nodes.insert(each.id);
+        node::post_periodic_request(address, node::kLeasePath, request, node::kLeaseDuration);
+    const std::set<node::Grantor> grantors = node::lease_grantors(nodes_.all());
     const MutexLock lock(mutex_);
     --open_requests_[{grantor.id, role}];
     if (!body || !node::decode_message<node::LeaseResponse>(*body).value_or(node::LeaseResponse()).is_granted) return;
-    if (is_control)
-      lease_.on_control_grant(requested_at);
-    else
-      lease_.on_safekeeper_grant(grantor.id, requested_at);
-    end_ = lease_.end(safekeeper_nodes);
+    lease_.on_grant({role, grantor.id}, requested_at);
+    end_ = lease_.end(grantors);
   });
   if (!thread) return;
   ++open_requests;

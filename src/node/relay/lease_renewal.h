@@ -19,13 +19,15 @@ class LeaseRenewal {
 
   // Returns true if the node has a lease or needs none. It takes no lock.
   bool may_serve() const;
+  // The same for a node that holds a lease only for its proxy.
+  bool is_in_contact() const;
 
  private:
   void renew();
   void request_in_background(const state::NodeConfig& grantor, state::NodeRole role);
 
   const KnownNodes& nodes_;
-  std::atomic<bool> is_needed_ = true;
+  std::atomic<bool> is_needed_ = true, is_held_ = true;
   std::atomic<node::LeaseTime> end_{node::LeaseTime(0)};
   Mutex mutex_;
   node::Lease lease_ GUARDED_BY(mutex_);

@@ -54,6 +54,12 @@ RelayResponse wake_on_own_node(const state::NodeConfig& own, const wire::Route& 
 
 RelayResponse Relay::call_for_proxy(const Fd& proxy, wire::RelayRequest request) {
   if (request.kind == wire::RelayKind::kCancel) return cancel_at_other_proxies(request);
+  if (request.kind == wire::RelayKind::kReady) {
+    // The clients of the only proxy have no better choice than to wait.
+    const bool is_ready = lease_.is_in_contact() || nodes_.with_role(state::NodeRole::kProxy).size() < 2;
+    return is_ready ? RelayResponse{RelayStatus::kOk}
+                    : RelayResponse{RelayStatus::kUnavailable, "the node has no lease"};
+  }
   const bool confirms = request.kind == wire::RelayKind::kConfirmRoute;
   Result<StoredRoute> stored = read_route(request.id);
   if (!stored && confirms) {

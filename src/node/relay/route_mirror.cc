@@ -15,6 +15,7 @@
 #include "common/io/durable_file.h"
 #include "common/wire/relay/relay.h"
 #include "common/wire/route.h"
+#include "node/daemons/periodic_request.h"
 
 namespace helium::relay {
 namespace {
@@ -41,9 +42,8 @@ Result<node::RoutesResponse> RouteMirror::request(state::NodeId control, const n
                                                   Timeout timeout) const {
   const std::optional<state::NodeConfig> server = nodes_.find(control);
   if (!server) return fail(ErrorCode::kUnavailable, "the control node has been removed");
-  HELIUM_ASSIGN(const std::string body,
-                http::expect_ok(http::request(nodes_.control_address(*server), "POST", node::kRoutesPath,
-                                              node::encode_message(request), timeout)));
+  HELIUM_ASSIGN(const std::string body, node::post_periodic_request(nodes_.control_address(*server), node::kRoutesPath,
+                                                                    node::encode_message(request), timeout));
   return node::decode_message<node::RoutesResponse>(body);
 }
 
@@ -113,7 +113,7 @@ Status RouteMirror::apply(const node::RoutesResponse& changes, bool is_own_feed,
     } else if (syncs_singly) {
       if (const Result<Fd> file = open_file(dir_ / (id + ".json"), O_RDONLY)) fdatasync_or_die(*file, "a route");
     }
-    if (const Result<wire::Route> route = wire::parse_route(text)) on_route_(id, route->node);
+    on_route_(id, wire::parse_route(text).value_or(wire::Route()).node);
   }
   const bool ends_list = listed_ && !changes.has_more;
   if (ends_list && !is_own_feed) remove_unlisted();
@@ -138,8 +138,9 @@ Status RouteMirror::store(const std::string& id, const std::string& text, bool s
 void RouteMirror::remove_unlisted() {
   std::error_code error;
   for (std::filesystem::directory_iterator entry(dir_, error), end; !error && entry != end; entry.increment(error)) {
-    if (entry->path().extension() == ".json" && !listed_->contains(entry->path().stem()))
-      ::unlink(entry->path().c_str());
+    if (entry->path().extension() != ".json" || listed_->contains(entry->path().stem())) continue;
+    ::unlink(entry->path().c_str());
+    on_route_(entry->path().stem(), 0);
   }
 }
 

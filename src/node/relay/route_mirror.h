@@ -20,7 +20,8 @@ namespace helium::relay {
 
 class RouteMirror {
  public:
-  // It is called with the node of each changed route, before the change is confirmed to the leader.
+  // It is called with the node of each changed route, or 0 for a removed one, before the change is confirmed to the
+  // leader.
   using OnRoute = std::function<void(const std::string& id, state::NodeId node)>;
   // It is called whenever a leader has been found, which may be the same as before.
   using OnLeader = std::function<void(state::NodeId leader)>;

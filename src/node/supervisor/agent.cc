@@ -10,11 +10,12 @@
 #include "node/daemons/node_orders.h"
 #include "node/supervisor/compute_routes.h"
 #include "node/supervisor/marker_watch.h"
-#include "node/supervisor/pageserver_probes.h"
+#include "node/supervisor/port_probes.h"
 #include "node/supervisor/reporter.h"
 #include "node/supervisor/supervisor.h"
 #include "node/supervisor/takeover_route.h"
 #include "node/daemons/daemon_metrics.h"
+#include "node/endpoints/compute_maintenance.h"
 
 namespace helium::supervisor {
 namespace {
@@ -25,12 +26,15 @@ Status serve_node() {
   HELIUM_ASSIGN(state::ClusterDir cluster, state::ClusterDir::open());
   const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
   const DirWatch dir(cluster.dir());
-  const PeriodicTask marker_watch = start_marker_watch(cluster);
+  StoreContact store_contact;
+  const PeriodicTask marker_watch = start_marker_watch(cluster, store_contact);
   Supervisor supervisor(cluster);
-  PageserverProbes probes(cluster);
+  PortProbes probes(cluster);
   const auto make_report = [&] {
     node::NodeReport report = supervisor.report();
-    report.unreachable_pageservers = probes.unreachable();
+    report.unreachable = probes.unreachable();
+    report.endpoints = node::reported_endpoint_health();
+    store_contact.describe(report);
     return report;
   };
   Reporter reporter(cluster, make_report);

@@ -15,6 +15,7 @@
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/leader_epochs.h"
 #include "node/endpoints/saved_assignments.h"
+#include "node/daemons/lease_grantor.h"
 
 namespace helium::supervisor {
 namespace {
@@ -93,13 +94,14 @@ std::vector<PeriodicTask> add_compute_routes(http::Server& server, state::Cluste
   };
   server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);
 
-  const auto grant = [service](const http::Request& request) {
+  const auto grant = [service, grantor = std::make_shared<node::LeaseGrantor>()](const http::Request& request) {
     const Result<node::LeaseRequest> lease = node::decode_message<node::LeaseRequest>(request.body);
     const Result<state::ClusterDir> cluster = lease ? service->current_cluster() : fail(lease.error());
     if (!cluster) return http::error_response(cluster.error());
-    return http::Response{200, node::encode_message(node::respond_to(*lease, cluster->config.nodes))};
+    return http::Response{200, node::encode_message(grantor->respond(*lease, cluster->config.nodes))};
   };
   server.route("POST", node::kLeasePath, grant, auth::Action::kCallAsNode);
+  server.route("POST", node::kLeaseEndPath, grant);
 
   std::vector<PeriodicTask> tasks;
   const auto budget = std::make_shared<node::SavedCacheBudget>();
@@ -112,6 +114,9 @@ std::vector<PeriodicTask> add_compute_routes(http::Server& server, state::Cluste
                      });
   tasks.emplace_back(std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately, [service] {
     if (const auto cluster = service->current_cluster()) node::delete_removed_endpoints(*cluster);
+  });
+  tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval, [service] {
+    if (const auto cluster = service->current_cluster()) node::watch_running_endpoints(*cluster);
   });
   return tasks;
 }

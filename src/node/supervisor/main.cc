@@ -9,6 +9,7 @@
 #include "node/relay/relay_daemon.h"
 #include "node/supervisor/agent.h"
 #include "common/base/log.h"
+#include "common/http/client.h"
 
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";
@@ -23,6 +24,7 @@ int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::raise_descriptor_limit();
   ::umask(0077);
+  helium::http::keep_connections_open();
   helium::log::limit_waits_for_disk();
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
   const helium::Error error = is_relay ? helium::relay::run_relay() : helium::supervisor::run_agent();

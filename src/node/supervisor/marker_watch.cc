@@ -29,13 +29,18 @@ Status stop_fenced_node(const state::ClusterDir& cluster) {
 
 class MarkerWatch {
  public:
-  explicit MarkerWatch(state::ClusterDir cluster) : cluster_(std::move(cluster)) {}
+  MarkerWatch(state::ClusterDir cluster, StoreContact& contact) : cluster_(std::move(cluster)), contact_(contact) {}
 
   void tick() {
     const auto now = std::chrono::steady_clock::now();
     if (now < retry_at_ || !cluster_.refresh()) return;
     if (!node::check_not_removed(cluster_)) return;  // A restore must not adopt it.
+    contact_.on_request();
     const Status renewed = renew();
+    if (renewed || renewed.error().code == ErrorCode::kFenced || renewed.error().code == ErrorCode::kNoSpace)
+      contact_.on_response();
+    else
+      check_at_ = {};
     if (!renewed) retry_at_ = now + std::chrono::seconds(2);
     const Status allowed = node::record_marker_outcome(cluster_, renewed);
     if (std::exchange(was_allowed_, allowed.has_value()) && !allowed)
@@ -58,6 +63,7 @@ class MarkerWatch {
   }
 
   state::ClusterDir cluster_;
+  StoreContact& contact_;
   std::shared_ptr<Marker> marker_;
   S3Access access_;
   std::chrono::steady_clock::time_point retry_at_, check_at_;
@@ -66,10 +72,30 @@ class MarkerWatch {
 
 }  // namespace
 
-PeriodicTask start_marker_watch(state::ClusterDir cluster) {
+void StoreContact::on_request() {
+  const MutexLock lock(mutex_);
+  waiting_since_ = waiting_since_.value_or(Clock::now());
+}
+
+void StoreContact::on_response() {
+  const MutexLock lock(mutex_);
+  if (!working_since_ || Clock::now() - *waiting_since_ > std::chrono::seconds(2)) working_since_ = Clock::now();
+  waiting_since_.reset();
+}
+
+void StoreContact::describe(node::NodeReport& report) const {
+  const auto seconds_since = [](std::optional<Clock::time_point> time) {
+    return time ? static_cast<uint32_t>((Clock::now() - *time) / std::chrono::seconds(1)) : 0;
+  };
+  const MutexLock lock(mutex_);
+  report.store_silent_seconds = seconds_since(waiting_since_);
+  report.store_working_seconds = report.store_silent_seconds > 1 ? 0 : seconds_since(working_since_);
+}
+
+PeriodicTask start_marker_watch(state::ClusterDir cluster, StoreContact& contact) {
   if (!cluster.config.has_network()) return PeriodicTask();  // Its storage daemons check the only marker.
   return PeriodicTask(std::chrono::milliseconds(500), PeriodicTask::FirstRun::kImmediately,
-                      [watch = std::make_shared<MarkerWatch>(std::move(cluster))] { watch->tick(); });
+                      [watch = std::make_shared<MarkerWatch>(std::move(cluster), contact)] { watch->tick(); });
 }
 
 }  // namespace helium::supervisor

@@ -7,6 +7,7 @@
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "node/daemons/node_orders.h"
+#include "node/daemons/periodic_request.h"
 
 namespace helium::supervisor {
 
@@ -68,7 +69,7 @@ Status Reporter::report_to(const HostPort& control) {
     report.orders_digest = applied_digest_;
   }
   HELIUM_ASSIGN(const std::string body,
-                http::expect_ok(http::request(control, "POST", "/v1/node/report", node::encode_message(report), 2s)));
+                node::post_periodic_request(control, "/v1/node/report", node::encode_message(report), 2s));
   HELIUM_ASSIGN(const auto response, node::decode_message<node::ReportResponse>(body));
   return apply(response);
 }

@@ -16,6 +16,7 @@
 #include "node/daemons/front.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
+#include "node/daemons/daemon_watch.h"
 
 namespace helium::supervisor {
 namespace {
@@ -23,16 +24,8 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr const char* kDiskCheck = "disk";
-constexpr auto kCheckTimeout = 3s;
-
-Status check_daemon(const HostPort& status) {
-  HELIUM_TRY(http::expect_ok(http::request(status, "GET", "/v1/status", "", kCheckTimeout)));
-  return {};
-}
-
-Status check_process(const std::filesystem::path& pid_file) {
-  return process::running_pid(pid_file) ? Status() : fail(ErrorCode::kUnavailable, "it is not running");
-}
+// A disk is very slow if all its syncs have taken this long for that long.
+constexpr auto kSlowSync = 1s, kSlowDiskPeriod = 8s;
 
 // Returns true if the process runs another file than the one that a restart would run. That does not count for etcd,
 // which is not part of a release, or for the relay, which like the endpoints keeps running across upgrades.
@@ -70,7 +63,11 @@ std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesys
 Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
     HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
-    return node::check_disk(dir);
+    const Clock::time_point begin = Clock::now();
+    HELIUM_TRY(node::check_disk(dir));
+    const MutexLock lock(mutex_);
+    if (Clock::now() - begin < kSlowSync) fast_sync_at_ = Clock::now();
+    return {};
   });
   task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
 }
@@ -78,14 +75,17 @@ Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster))
 void Supervisor::watch(const std::string& name, std::function<Status()> check) {
   const MutexLock lock(mutex_);
   if (watched_.contains(name)) return;
-  watched_[name].check = {1s, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
-                            const Status healthy = check();
-                            const MutexLock result_lock(mutex_);
-                            const auto found = watched_.find(name);
-                            if (found == watched_.end()) return;
-                            found->second.error = healthy ? "" : healthy.error().message;
-                            found->second.checked_at = Clock::now();
-                          }};
+  watched_[name].check = {
+      1s, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
+        const Status healthy = check();
+        const MutexLock result_lock(mutex_);
+        const auto found = watched_.find(name);
+        if (found == watched_.end()) return;
+        if (!healthy && healthy.error().code == ErrorCode::kUnavailable && found->second.error.empty())
+          refusals_.emplace(name, Clock::now());
+        found->second.error = healthy ? "" : healthy.error().message;
+        found->second.checked_at = Clock::now();
+      }};
 }
 
 void Supervisor::reconcile() {
@@ -115,10 +115,7 @@ void Supervisor::reconcile() {
     // The check of an old address ends below, and the next call starts a new one.
     HostPort& watched_address = addresses_.try_emplace(daemon.id, daemon.status).first->second;
     if (std::exchange(watched_address, daemon.status) == daemon.status) names.insert(daemon.id);
-    if (daemon.id == node::kEtcdId)
-      watch(daemon.id, std::bind_front(check_process, daemon.files.pid_file));
-    else
-      watch(daemon.id, std::bind_front(check_daemon, daemon.status));
+    watch(daemon.id, [checked = node::DaemonWatch(daemon)]() mutable { return checked.check(); });
     RestartSchedule& schedule = restarts_[daemon.id];
     const auto known = storage.find(daemon.files.pid_file);
     const std::optional<pid_t> pid = known != storage.end() ? known->second : node::find_daemon(daemon);
@@ -129,6 +126,10 @@ void Supervisor::reconcile() {
     if (!lock || node::find_daemon(daemon) || node::was_stopped_by_command(daemon)) continue;
     if (!node::check_not_fenced(cluster_)) continue;
     schedule.record_start(Clock::now());
+    {
+      const MutexLock starts_lock(mutex_);
+      starts_.emplace(daemon.id, Clock::now());
+    }
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started && !node::find_daemon(daemon))
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
@@ -142,9 +143,13 @@ void Supervisor::reconcile() {
     log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
     process::signal_daemon(pid_file, SIGTERM);
   }
+  const node::DiskReport disk = node::measure_disk(cluster_);
   std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
   const MutexLock lock(mutex_);
   outdated_daemons_ = std::move(outdated);
+  disk_ = disk;
+  for (auto* times : {&starts_, &refusals_})
+    std::erase_if(*times, [](const auto& each) { return Clock::now() - each.second > 1min; });
   for (auto each = watched_.begin(); each != watched_.end();) {
     if (!names.contains(each->first)) ended.push_back(std::move(each->second.check));
     each = names.contains(each->first) ? std::next(each) : watched_.erase(each);
@@ -158,12 +163,16 @@ node::NodeReport Supervisor::report() const {
   report.started_at_ms = started_at_ms;
   const MutexLock lock(mutex_);
   report.outdated_daemons = outdated_daemons_;
+  report.disk = disk_;
+  report.disk.is_slow = Clock::now() - fast_sync_at_ > kSlowDiskPeriod;
   for (const auto& [name, each] : watched_) {
-    const std::string error = Clock::now() - each.checked_at > kCheckTimeout ? "it does not respond" : each.error;
+    const std::string error =
+        Clock::now() - each.checked_at > node::kDaemonCheckTimeout ? node::kDaemonIsSilent : each.error;
     if (name == kDiskCheck)
       report.disk_error = error;
     else
-      report.daemons.push_back({name, error.empty(), error});
+      report.daemons.push_back({name, error.empty(), error, static_cast<uint32_t>(starts_.count(name)),
+                                static_cast<uint32_t>(refusals_.count(name))});
   }
   return report;
 }

@@ -39,7 +39,7 @@ class Supervisor {
  private:
   using Clock = std::chrono::steady_clock;
   struct Watched {
-    std::string error = "it has not been checked yet";
+    std::string error = node::kDaemonIsUnchecked;
     Clock::time_point checked_at = Clock::now();
     PeriodicTask check;
   };
@@ -56,6 +56,10 @@ class Supervisor {
   mutable Mutex mutex_;
   std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);
   std::vector<std::string> outdated_daemons_ GUARDED_BY(mutex_);
+  node::DiskReport disk_ GUARDED_BY(mutex_);
+  Clock::time_point fast_sync_at_ GUARDED_BY(mutex_) = Clock::now();
+  std::multimap<std::string, Clock::time_point> starts_ GUARDED_BY(mutex_),
+      refusals_ GUARDED_BY(mutex_);  // Those of the last minute, by daemon.
   PeriodicTask task_;
 };
 

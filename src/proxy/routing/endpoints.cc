@@ -69,7 +69,7 @@ Task<Result<wire::Route>> Endpoints::find_route(const std::string& id) {
 Task<ClientResult<wire::Route>> Endpoints::confirm_route(const Target& target, Clock::time_point deadline) {
   const std::string no_argument;
   std::string reason;
-  for (int round = 0; Clock::now() < deadline; ++round) {
+  for (int round = 0; Clock::now() < deadline && (round == 0 || shared_.is_ready); ++round) {
     const wire::RelayResponse response =
         co_await request_from_relay(wire::RelayKind::kConfirmRoute, target.id, no_argument, deadline);
     // The route is read after the response, so it is at least as new as the one that was confirmed.

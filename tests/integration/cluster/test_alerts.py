@@ -19,6 +19,10 @@ CASES = {
     "HeliumIngestStalled": (f"branch_ingest_stalled{{{BRANCH}}}", 0, 1, 1),
     "HeliumStorageDaemonDown": ('storage_daemon_up{daemon="safekeeper",id="4"}', 1, 0, 1),
     "HeliumBackupLate": ("state_upload_lag_seconds", 2, 31, 1),
+    "HeliumCriticalFinding": ('findings{id="commits_wait",level="critical"}', 0, 1, 1),
+    "HeliumProblem": ('findings{id="subscription_failing",level="problem"}', 0, 1, 5),
+    "HeliumOutageAhead": ('findings{id="zone_loss_unsafe",level="warning"}', 0, 1, 30),
+    "HeliumControlPlaneDown": ('up{job="helium",component="control"}', 1, 0, 1),
     "HeliumNodeDown": (f"node_up{{{NODE}}}", 1, 0, 1),
     "HeliumNoLeader": ("has_leader", 1, 0, 1),
     "HeliumControlMajorityAtRisk": ("majority_at_risk", 0, 1, 5),
@@ -38,7 +42,8 @@ def scenario(alert, series, values, firing):
     query = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
     checks = [{"expr": query, "eval_time": f"{minute}m", "exp_samples": [{"labels": "{}", "value": 1}] * fires}
               for minute, fires in firing.items()]
-    return {"interval": "1m", "input_series": [{"series": "helium_control_" + series, "values": values}], "promql_expr_test": checks}
+    name = series if series.startswith("up{") else "helium_control_" + series
+    return {"interval": "1m", "input_series": [{"series": name, "values": values}], "promql_expr_test": checks}
 
 
 def test_the_rules_use_documented_metrics():

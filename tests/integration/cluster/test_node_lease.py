@@ -42,6 +42,9 @@ def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine
     wait_until(lambda: not relay_status(a)["may_serve"], 60, "the end of the lease", 0.2)
     with pytest.raises(psycopg.OperationalError):
         stranded.execute("SELECT 1")
+    # Its proxy refuses connections, so libpq tries the next host.
+    wait_until(lambda: a.run("bash", "-c", ": </dev/tcp/a/4432", check=False).returncode, 60, "a closed port")
+    assert "refuses clients" in a.run("curl", "--silent", "--noproxy", "*", "http://127.0.0.1:4433/v1/ready").stdout
     wait_until(lambda: json.loads((b.disk / ".helium/config.json").read_text())["nodes"][0].get("excluded"), 90, "the exclusion")
 
     # The endpoint's node gets a lease again only with the routes that it has missed.

@@ -21,6 +21,7 @@ import psycopg
 import pytest
 
 from harness.cluster import BIN, PG_BIN, wait_until
+from harness.control_plane import connect_when_ready
 from harness.directories import cluster_directory
 from harness.nodes import NodeCluster, virtual_hosts
 from harness.proxy_support import Client, PgConnection, message, tls_context
@@ -58,7 +59,7 @@ def uri_at(branch, name, pooled=False):
 
 
 def connect_at(branch, name, pooled=False, **options):
-    return psycopg.connect(uri_at(branch, name, pooled), autocommit=True, **options)
+    return connect_when_ready(uri_at(branch, name, pooled), autocommit=True, **options)
 
 
 def value_at(branch, name, query, **options):

@@ -12,8 +12,9 @@ from harness.cluster import http, wait_until
 
 
 def findings(cluster):
-    """Returns {(branch name, kind): finding} from `helium status --json`."""
-    return {(each["branch_name"], each["kind"]): each for each in json.loads(cluster.helium("status", "--json"))["findings"]}
+    """Returns {(branch name, id): finding} from `helium status --json`."""
+    return {(each["branch_name"], each["id"]): each for each in json.loads(cluster.helium("status", "--json"))["findings"]
+            if each["branch_name"] and not each["id"].endswith("_wait")}
 
 
 def doctor_lines(cluster, severity, exit_status):
@@ -41,6 +42,8 @@ def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     config["control"]["replaces_safekeepers"] = False
     (cluster.repo / "config.json").write_text(json.dumps(config))
     cluster.helium("control", "start")
+    assert "proxy is stopped" in doctor_lines(cluster, "problem", 1)
+    cluster.helium("proxy", "start")
     wait_until(lambda: not findings(cluster), 60, "a healthy cluster")
     assert "all copies of the WAL are available" in doctor_lines(cluster, "ok", 0)
     wait_for_gauge(cluster, "branch_wal_copies", cluster.main_id, 3)
@@ -52,16 +55,16 @@ def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     main.restart()
     assert main.value("SELECT count(*) FROM t") == 1000
     found = findings(cluster)
-    assert {key: each["wal_copies"] for key, each in found.items()} == {("main", "few WAL copies"): 2,
-                                                                        ("sleeping", "few WAL copies"): 2}
-    assert re.search(r"problem .* main .* 2 .*helium admin safekeeper replace 1", cluster.helium("status"))
+    assert {key: each["wal_copies"] for key, each in found.items()} == {("main", "wal_copy_lost"): 2,
+                                                                        ("sleeping", "wal_copy_lost"): 2}
+    assert re.search(r"problem .* 'main' .* 2 .*helium admin safekeeper replace 1", cluster.helium("status"))
     problems = doctor_lines(cluster, "problem", 1)
     assert "branch 'main'" in problems and "branch 'sleeping'" in problems and "safekeeper 1 has lost its copy" in problems
     wait_for_gauge(cluster, "branch_wal_copies", cluster.main_id, 2)
 
     # Two safekeepers respond, but only one of them has the branch.
     cluster.helium("safekeeper", "stop", "2")
-    assert set(findings(cluster)) == {("main", "no quorum"), ("sleeping", "no quorum")}
+    assert set(findings(cluster)) == {("main", "no_quorum"), ("sleeping", "no_quorum")}
     assert "no quorum, so commits wait" in doctor_lines(cluster, "problem", 1)
     wait_for_gauge(cluster, "branch_wal_quorum", cluster.main_id, 0)
     wait_for_gauge(cluster, "storage_daemon_up", 'daemon="safekeeper",id="2"', 0)
@@ -82,7 +85,7 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
     with main.connect() as connection:
         connection.execute("CREATE TABLE t (x int); INSERT INTO t VALUES (1)")
         cluster.helium("pageserver", "stop")
-        assert set(findings(cluster)) == {("main", "pageserver down")}
+        assert set(findings(cluster)) == {("main", "pageserver_down")}
         assert json.loads(cluster.helium("status", "--json"))["projects"][0]["trouble"] == "pageserver down"
         assert "the pageserver does not respond" in doctor_lines(cluster, "problem", 1)
         wait_for_gauge(cluster, "storage_daemon_up", 'daemon="pageserver"', 0)
@@ -94,7 +97,7 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
     cluster.helium("pageserver", "start")
     cluster.wait_for_attach()
     assert "ingest is stalled" in doctor_lines(cluster, "problem", 1)
-    assert ("main", "ingest stalled") in findings(cluster)
+    assert ("main", "ingest_stalled") in findings(cluster)
     wait_for_gauge(cluster, "storage_daemon_up", 'daemon="pageserver"', 1)
     wait_for_gauge(cluster, "branch_ingest_stalled", cluster.main_id, 1)
 
@@ -113,7 +116,7 @@ def test_an_endpoint_without_any_storage_and_a_branch_that_does_not_load_are_rep
     cluster.helium("pageserver", "stop", "-m", "immediate")
     for number in "123":
         cluster.helium("safekeeper", "stop", number)
-    assert set(findings(cluster)) == {("main", "no quorum"), ("main", "pageserver down")}
+    assert set(findings(cluster)) == {("main", "no_quorum"), ("main", "pageserver_down")}
     assert "no quorum" in doctor_lines(cluster, "problem", 1)
 
     for number in "123":
@@ -125,4 +128,4 @@ def test_an_endpoint_without_any_storage_and_a_branch_that_does_not_load_are_rep
     cluster.helium("pageserver", "start")
     cluster.helium("control", "start")
     wait_for_gauge(cluster, "branch_ingest_stalled", cluster.main_id, 1)
-    assert ("main", "ingest stalled") in findings(cluster)
+    assert ("main", "ingest_stalled") in findings(cluster)

@@ -29,6 +29,11 @@ libc = ctypes.CDLL(None, use_errno=True)
 libc.ptrace.argtypes = [ctypes.c_long] * 4
 
 
+@pytest.fixture(autouse=True)
+def default_timeout(monkeypatch):
+    monkeypatch.delenv("HELIUM_HANG_TIMEOUT_SECONDS")
+
+
 def arena_header(endpoint):
     for link in pathlib.Path(f"/proc/{endpoint.agent_pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
@@ -112,7 +117,7 @@ def test_hung_agents_are_replaced_unless_their_branch_was_taken_over(cluster, mo
     freeze(pids[frozen])
     with backend_inside_the_lock(deadlocked):
         with monkeypatch.context() as environment:
-            environment.setenv("HELIUM_AGENT_TIMEOUT_SECONDS", "8")
+            environment.setenv("HELIUM_HANG_TIMEOUT_SECONDS", "8")
             cluster.helium("control", "start")
         for each in (deadlocked, frozen, replaced):
             wait_until(lambda: not pid_alive(pids[each]), 120, f"the end of the agent of {each.name}")
@@ -157,7 +162,7 @@ def test_commands_do_not_hang_on_a_hung_agent(cluster):
     for command in (["restart", "main"], ["stop", "main", "-m", "immediate"]):
         freeze(agent := endpoint.agent_pid)
         assert "not answering" in cluster.helium("endpoint", "list")
-        result = cluster.run("endpoint", *command, env={"HELIUM_AGENT_TIMEOUT_SECONDS": "3"}, check=False)
+        result = cluster.run("endpoint", *command, env={"HELIUM_HANG_TIMEOUT_SECONDS": "3"}, check=False)
         assert "does not respond and is killed" in result.stderr and not pid_alive(agent), result
         if command[0] == "restart":
             assert endpoint.value("TABLE t") == 1
@@ -166,7 +171,7 @@ def test_commands_do_not_hang_on_a_hung_agent(cluster):
 
 def test_killing_a_hung_agent_is_reported_as_an_unclean_stop(cluster):
     endpoint = cluster.endpoint()
-    short_timeout = {"HELIUM_AGENT_TIMEOUT_SECONDS": "3"}
+    short_timeout = {"HELIUM_HANG_TIMEOUT_SECONDS": "3"}
     for command in (["endpoint", "restart", "main"], ["endpoint", "stop", "main"]):
         freeze(endpoint.agent_pid)
         result = cluster.run(*command, env=short_timeout, check=False)
@@ -194,7 +199,7 @@ def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):
 @pytest.mark.cold
 def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
-    cluster.helium("control", "start", env={"HELIUM_AGENT_TIMEOUT_SECONDS": "8"})
+    cluster.helium("control", "start", env={"HELIUM_HANG_TIMEOUT_SECONDS": "8"})
     agent = endpoint.agent_pid
     with endpoint.connect() as session:
         session.execute("SELECT FROM big WHERE ctid = '(0,1)'")

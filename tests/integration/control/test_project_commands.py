@@ -317,7 +317,7 @@ def test_values_and_statuses_are_available_as_json(api):
         assert result(*command) == {key: api.cluster.helium(*command).strip()}
     assert result("console")["url"].startswith("http") and result("sso", "show")["mappings"] == []
     assert [(each["name"], each["status"]) for each in result("proxy", "status")] == [("proxy", "running")]
-    assert {"severity": "ok", "message": "authentication is on"} in result("doctor")
+    assert "authentication is on" in result("doctor")["passed"]
 
 
 def test_the_operators_commands_follow_the_rules_of_the_api(api, remote):

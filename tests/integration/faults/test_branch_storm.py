@@ -39,7 +39,7 @@ def run_storm(make_cluster_of, usual_seconds):
         except AssertionError as error:
             raise AssertionError(f"step {done}, {description}: {error}") from error
     storm.check_all()
-    wait_until(lambda: not json.loads(cluster.helium("status", "--json"))["findings"], 120, "a healthy cluster")
+    wait_until(lambda: not any(each["project_id"] for each in json.loads(cluster.helium("status", "--json"))["findings"]), 120, "a healthy cluster")
     print(f"{done} steps, {len(storm.branches)} branches, {time.monotonic() - began:.0f} s: {dict(storm.drawn)}", flush=True)
 
 

@@ -13,6 +13,8 @@ ROLES = "control,safekeeper,pageserver"
 def start_first_node(cluster, *options):
     """Creates the project `cluster.main` with a table t, and makes host a the first node."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
+    # These tests stop helium_control and etcd, and need them to stay stopped.
+    cluster.hang_timeout = cluster.host.environment["HELIUM_HANG_TIMEOUT_SECONDS"] = "0"
     cluster.main = cluster.api.project()
     cluster.main.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.helium("cluster", "enable", "--address", "a", *options)

@@ -52,6 +52,18 @@ def validate_response(method, path, status, body):
         validator(method, template, status).validate(body)
 
 
+def connect_when_ready(uri, **options):
+    """The proxy of a node refuses connections until the node is back in its cluster. Any other error is raised at once."""
+    def connect():
+        try:
+            return psycopg.connect(uri, **options)
+        except psycopg.OperationalError as error:
+            if "Connection refused" not in str(error):
+                raise
+
+    return wait_until(connect, 60, "a proxy that accepts connections")
+
+
 class Api:
     def __init__(self, cluster, key):
         self.cluster, self.key = cluster, key
@@ -172,7 +184,8 @@ class Branch:
 
     def connect(self, **options):
         """Connects through the proxy, which wakes the endpoint."""
-        return psycopg.connect(self.uri, autocommit=True, **options)
+        connect = connect_when_ready if hasattr(self.api.cluster, "hosts") else psycopg.connect
+        return connect(self.uri, autocommit=True, **options)
 
     def sql(self, query, **options):
         """Runs a query. Returns the first value of the result, if there is one."""

@@ -17,6 +17,7 @@ class NodeCluster(Cluster):
     """It begins as one machine on host "a". `host` is where commands run, and where the API and the proxy are used."""
 
     api_port = 7480
+    hang_timeout = ""  # This selects the default.
 
     def __init__(self, network, s3_server, init_options=()):
         self.network, self.s3_server, self.hosts = network, s3_server, network.hosts
@@ -39,6 +40,7 @@ class NodeCluster(Cluster):
     def add_host(self, name):
         host = self.network.add_host(name)
         host.environment |= {"AWS_ACCESS_KEY_ID": self.s3_server.key_id, "AWS_SECRET_ACCESS_KEY": self.s3_server.secret}
+        host.environment["HELIUM_HANG_TIMEOUT_SECONDS"] = self.hang_timeout
         return host
 
     def copy_initdb_images(self, host, pageserver):

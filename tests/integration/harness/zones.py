@@ -6,6 +6,7 @@ import json
 import psycopg
 
 from harness.cluster import wait_until
+from harness.control_plane import connect_when_ready
 from harness.nodes import NodeCluster
 from s3_server import S3Server
 
@@ -13,9 +14,11 @@ from s3_server import S3Server
 class ThreeZones(NodeCluster):
     """The nodes are "a", "b" and "c". At first, "a" is the leader and has the first project's pageserver."""
 
+    placement_options = ("--return-delay", "0s")
+
     def grow(self):
         self.enable()
-        self.helium("cluster", "placement", "--return-delay", "0s")
+        self.helium("cluster", "placement", *self.placement_options)
         for name in "bc":
             self.join(name, "all")
         self.wait_until_redundant()
@@ -73,7 +76,7 @@ class ViaProxy:
         return self._dsn
 
     def connect(self, autocommit=True):
-        return psycopg.connect(self._dsn, autocommit=autocommit, connect_timeout=120)
+        return connect_when_ready(self._dsn, autocommit=autocommit, connect_timeout=120)
 
     def sql(self, query):
         """Runs a query. Returns the first value of the result, if there is one."""

@@ -5,17 +5,19 @@ import { Link } from 'wouter';
 import { REFRESH_MS, useApi } from '../../api/queries';
 import type { Operation, Project } from '../../api/types';
 import { capitalize, formatCount, formatDuration, plural } from '../../ui/format';
-import { Card, List, Note, Page, Stats, Status } from '../../ui/layout';
+import { Card, List, Page, Stats, Status } from '../../ui/layout';
 import { Empty, Loaded } from '../../ui/states';
 import { OperationList } from '../project/operations';
 
 interface Finding {
   project_id: string;
   branch_id: string;
-  branch_name: string;
-  wal_copies: number;
-  is_problem: boolean;
-  text: string;
+  id: string;
+  severity: 'problem' | 'warning';
+  is_critical: boolean;
+  message: string;
+  effect: string;
+  runbook: string;
 }
 
 interface ClusterNode {
@@ -35,14 +37,12 @@ interface Cluster {
   id: string;
   version: string;
   nodes: ClusterNode[];
-  node_findings: { is_problem: boolean; text: string }[];
+  findings: Finding[];
   daemons: { name: string; is_up: boolean; address: string }[];
-  redundancy: { target_copies: number; branches: number; findings: Finding[] };
+  redundancy: { copies: number; disks: number; branches: number };
   recovery_point: { has_object_store: boolean; wal_lag_seconds: number | null; state_lag_seconds: number | null };
   operations: Operation[];
 }
-
-const FINDINGS_MAX = 100;
 
 const formatLag = (seconds: number | null) =>
   seconds === null ? 'Unknown' : seconds === 0 ? 'Up to date' : `${formatDuration(seconds * 1000)} behind`;
@@ -92,38 +92,59 @@ function Nodes({ nodes }: { nodes: ClusterNode[] }) {
   );
 }
 
-function Report({ nodes, node_findings, daemons, redundancy, recovery_point: recovery, operations }: Cluster) {
+function Findings({ findings }: { findings: Finding[] }) {
+  return (
+    <Card title="Findings">
+      {findings.length === 0 ? (
+        <Empty icon={ShieldCheck} title="No findings">
+          Nodes, storage, endpoints and the backup have passed their checks.
+        </Empty>
+      ) : (
+        <List
+          items={findings}
+          columns={[
+            {
+              title: 'Severity',
+              cell: ({ severity, is_critical }) => (
+                <Status tone={severity === 'problem' ? 'bad' : 'warn'}>
+                  {is_critical ? 'Critical' : capitalize(severity)}
+                </Status>
+              ),
+            },
+            {
+              title: 'Finding',
+              cell: ({ message, project_id, branch_id }) =>
+                project_id ? (
+                  <Link href={`/projects/${project_id}${branch_id && `?branch=${branch_id}`}`}>
+                    {capitalize(message)}
+                  </Link>
+                ) : (
+                  capitalize(message)
+                ),
+            },
+            { title: 'Effect', cell: ({ effect }) => effect },
+            { title: 'Runbook entry', cell: ({ runbook }) => <code>{runbook.replace('docs/', '')}</code> },
+          ]}
+        />
+      )}
+    </Card>
+  );
+}
+
+function Report({ nodes, findings, daemons, redundancy, recovery_point: recovery, operations }: Cluster) {
   const projects = useApi<{ projects: Project[] }>('projects?limit=400').data?.projects;
   const projectName = (id: string) => projects?.find((project) => project.id === id)?.name ?? id;
   const down = daemons.filter((daemon) => !daemon.is_up);
-  const problems = new Set(
-    redundancy.findings.filter((finding) => finding.is_problem).map((finding) => finding.branch_id),
-  );
   return (
     <>
-      {down.length > 0 && (
-        <Note tone="bad">
-          Not running: {down.map(({ name }) => name).join(', ')}. <code>helium status</code> on the server shows more.
-        </Note>
-      )}
-      {node_findings.map(({ is_problem, text }) => (
-        <Note key={text} tone={is_problem ? 'bad' : 'warn'}>
-          {capitalize(text)}
-        </Note>
-      ))}
-      {!recovery.has_object_store && (
-        <Note tone="warn">This cluster has no object store, so its data exists only on its own disks.</Note>
-      )}
+      <Findings findings={findings} />
       <Stats
         items={[
           { label: 'Daemons', value: `${daemons.length - down.length} of ${daemons.length} up` },
           {
             label: 'Redundancy',
-            value: plural(redundancy.target_copies, 'copy', 'copies'),
-            note:
-              problems.size > 0
-                ? `${plural(problems.size, 'branch has', 'branches have')} a problem`
-                : `of the WAL, for ${plural(redundancy.branches, 'branch', 'branches')}`,
+            value: `${plural(redundancy.copies, 'copy', 'copies')} on ${plural(redundancy.disks, 'disk', 'disks')}`,
+            note: `of the WAL, for ${plural(redundancy.branches, 'branch', 'branches')}`,
           },
           {
             label: 'Recovery point of the data',
@@ -138,49 +159,21 @@ function Report({ nodes, node_findings, daemons, redundancy, recovery_point: rec
         ]}
       />
       {nodes.length > 0 && <Nodes nodes={nodes} />}
-      <div className="columns">
-        <Card title="Daemons">
-          <List
-            items={daemons}
-            columns={[
-              { title: 'Name', cell: ({ name }) => <span className="strong">{name}</span> },
-              {
-                title: 'State',
-                cell: ({ is_up }) => <Status tone={is_up ? 'good' : 'bad'}>{is_up ? 'Up' : 'Down'}</Status>,
-              },
-              { title: 'Address', cell: ({ address }) => <code>{address}</code> },
-            ]}
-          />
-        </Card>
-        <Card title="Redundancy">
-          {redundancy.findings.length === 0 ? (
-            <Empty icon={ShieldCheck} title="No findings">
-              No branch is short of copies of its WAL.
-            </Empty>
-          ) : (
-            <List
-              items={redundancy.findings.slice(0, FINDINGS_MAX)}
-              columns={[
-                {
-                  title: 'Branch',
-                  cell: (finding) => (
-                    <Link className="strong" href={`/projects/${finding.project_id}?branch=${finding.branch_id}`}>
-                      {projectName(finding.project_id)} / {finding.branch_name}
-                    </Link>
-                  ),
-                },
-                {
-                  title: 'Copies',
-                  cell: (finding) => (
-                    <Status tone={finding.is_problem ? 'bad' : 'warn'}>{formatCount(finding.wal_copies)}</Status>
-                  ),
-                },
-                { title: 'Finding', cell: ({ text }) => capitalize(text) },
-              ]}
-            />
-          )}
-        </Card>
-      </div>
+
+      <Card title="Daemons">
+        <List
+          items={daemons}
+          columns={[
+            { title: 'Name', cell: ({ name }) => <span className="strong">{name}</span> },
+            {
+              title: 'State',
+              cell: ({ is_up }) => <Status tone={is_up ? 'good' : 'bad'}>{is_up ? 'Up' : 'Down'}</Status>,
+            },
+            { title: 'Address', cell: ({ address }) => <code>{address}</code> },
+          ]}
+        />
+      </Card>
+
       <Card title="Operations">
         <OperationList operations={operations} subjectOf={(operation) => projectName(operation.project_id)} />
       </Card>

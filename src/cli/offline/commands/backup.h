@@ -27,8 +27,4 @@ nlohmann::json state_backup_overview(const state::Cluster& cluster);
 // Returns {"summary": text for people, "succeeded_at" and "failed_at": time or null, "error", "is_overdue"}.
 nlohmann::json drill_overview(const state::Cluster& cluster);
 
-inline constexpr const char* kUnconfirmedRestore =
-    "the cluster was restored, so no branch expires and nothing deleted is purged. Check the branches, and then run "
-    "'helium cluster confirm'.";
-
 }  // namespace helium::cli

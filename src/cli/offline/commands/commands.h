@@ -5,6 +5,7 @@
 
 #include "cli/remote/admin_command.h"
 #include "control/clients/health_check.h"
+#include "control/findings/finding.h"
 
 namespace helium::cli {
 
@@ -57,7 +58,7 @@ Command add_daemon_status(const Command& group, const std::string& description, 
 // does that work.
 Status report_storage_start(const state::Cluster& cluster, std::optional<uint64_t> safekeeper);
 
-// Returns the health of each branch's storage. The list is empty if the whole cluster is stopped.
-std::vector<clients::BranchHealth> check_branches(const state::Cluster& cluster);
+// Prints the findings as `helium doctor` and `helium status` show them.
+void print_findings(const std::vector<findings::Finding>& list);
 
 }  // namespace helium::cli

@@ -24,6 +24,8 @@
 #include <algorithm>
 #include "cli/offline/nodes/node_commands.h"
 #include "control/core/computes/assignments.h"
+#include "control/findings/collect.h"
+#include "control/findings/storage_findings.h"
 
 namespace helium::cli {
 namespace {
@@ -59,54 +61,21 @@ json endpoint_overview(const state::Cluster& cluster, const state::Endpoint& end
           {"status", control::describe_state(cluster, endpoint, state)}};
 }
 
-// Returns one entry for each storage problem or warning of each branch. The list is empty if the whole cluster is
-// stopped.
-json branch_findings(const state::Cluster& cluster) {
-  const state::ClusterConfig& config = cluster.config;
-  json findings = json::array();
-
-  std::set<TimelineId> has_endpoints;
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
-  for (const clients::BranchHealth& branch : check_branches(cluster)) {
-    const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
-      findings.push_back({{"severity", is_problem ? "problem" : "warning"},
-                          {"kind", kind},
-                          {"project", clients::project_label(config, branch.id.tenant)},
-                          {"tenant_id", to_string(branch.id.tenant)},
-                          {"timeline_id", to_string(branch.id.timeline)},
-                          {"branch_name", branch.branch_name},
-                          {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
-                          {"message", message}});
-    };
-    for (const clients::HealthFinding& each : branch.health.findings)
-      add(each.is_problem, clients::to_string(each.kind), each.text);
-    // The check for a history conflict queries the safekeepers and the pageserver. Skip it if they are down, because
-    // each request would wait for its timeout.
-    const bool can_compare = !branch.health.has(clients::HealthFinding::Kind::kNoQuorum) &&
-                             !branch.health.has(clients::HealthFinding::Kind::kPageserverDown);
-    if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;
-    const std::string conflict =
-        clients::describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
-    if (!conflict.empty()) add(true, "history conflict", conflict);
-  }
-  return findings;
-}
-
 // Returns the distinct kinds of the storage problems and warnings in `findings` that belong to `tenant`, separated by
 // commas.
 std::string summarize_findings(const json& findings, const TenantId& tenant) {
   std::set<std::string> kinds;
   for (const json& finding : findings) {
-    if (finding["tenant_id"] == to_string(tenant)) kinds.insert(finding["kind"].get<std::string>());
+    if (finding["project_id"] == to_string(tenant)) kinds.insert(finding["id"].get<std::string>());
   }
   return fmt::format("{}", fmt::join(kinds, ", "));
 }
 
-json recovery_point_overview(const state::Cluster& cluster) {
+json recovery_point_overview(const state::Cluster& cluster, const clients::RecoveryPoint& point) {
   const auto seconds = [](clients::UploadLag lag) {
     return lag ? json(std::chrono::duration<double>(*lag).count()) : json();
   };
-  const clients::RecoveryPoint point = clients::fetch_recovery_point(cluster);
+
   json timelines = json::array();
   for (const auto& [id, timeline] : point.timelines) {
     const state::TimelineConfig* config = cluster.config.find_timeline(id);
@@ -164,7 +133,7 @@ std::string describe_disk(const json& disk) {
   return fmt::format("{} free of {}", format_size(disk["free_bytes"]), format_size(disk["total_bytes"]));
 }
 
-Result<json> overview(const state::Cluster& cluster) {
+Result<json> overview(const state::Cluster& cluster, const findings::Observations& observed) {
   const state::ClusterConfig& config = cluster.config;
   json page = machine_overview(cluster);
   page.update({{"api", node::api_url(config)},
@@ -174,9 +143,9 @@ Result<json> overview(const state::Cluster& cluster) {
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
-  page["findings"] = branch_findings(cluster);
+  page["findings"] = findings::collect(cluster, observed, findings::Scope::kEverything).list;
   page["reconcilers"] = fetch_reconcilers(config);
-  page["recovery_point"] = recovery_point_overview(cluster);
+  page["recovery_point"] = recovery_point_overview(cluster, observed.recovery_point);
   page["state_backup"] = state_backup_overview(cluster);
   page["drill"] = drill_overview(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
@@ -224,20 +193,19 @@ Status print_node_status(const state::Cluster& cluster) {
 
 Status cluster_status(const state::Cluster& cluster) {
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster);
-  HELIUM_ASSIGN(json page, overview(cluster));
-  const controller::NodeOverview nodes = controller::fetch_node_overview(cluster.config);
-  if (!nodes.nodes.empty()) page.update({{"nodes", admin::nodes_as_json(nodes)}, {"node_findings", json::array()}});
-  for (const controller::NodeFinding& each : nodes.findings)
-    page["node_findings"].push_back({{"severity", each.is_problem ? "problem" : "warning"}, {"message", each.text}});
+  const findings::Observations observed = findings::observe(cluster);
+  HELIUM_ASSIGN(json page, overview(cluster, observed));
+  const controller::NodeOverview& nodes = observed.nodes;
+  if (!nodes.nodes.empty()) page["nodes"] = admin::nodes_as_json(nodes);
   if (api_options().as_json) return state::print_json(page);
   print_line("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {}", cluster.dir().string(),
              page.value("api", ""), page.value("proxy", ""), page.value("domain", ""), describe_disk(page["disk"]));
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
   print_line("drill    {}", page["drill"].value("summary", ""));
-  if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
+  if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", findings::kUnconfirmedRestore);
   if (!nodes.nodes.empty()) print_to(stdout, "\n{}", admin::nodes_as_table(nodes));
-  print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});
+
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});
@@ -245,19 +213,12 @@ Status cluster_status(const state::Cluster& cluster) {
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
   print_reconciler_problems(page["reconcilers"]);
-  print_overview_table(page["findings"], {"SEVERITY", "PROJECT", "BRANCH", "WAL COPIES", "FINDING"},
-                       {"severity", "project", "branch_name", "wal_copies", "message"});
+  if (!page["findings"].empty()) print_line("");
+  print_findings(page["findings"]);
   return {};
 }
 
 }  // namespace
-
-std::vector<clients::BranchHealth> check_branches(const state::Cluster& cluster) {
-  const clients::StorageHealth storage = clients::check_storage_health(cluster.config);
-  // If an endpoint runs, the cluster is not stopped, but has lost all of its storage.
-  if (storage.is_all_down() && control::running_among(cluster, control::local_endpoints(cluster)).empty()) return {};
-  return storage.branches;
-}
 
 void add_status_command(CommandLine& line) {
   add_command(line, "status",

@@ -17,17 +17,19 @@
 #include <cstddef>
 #include <cstdlib>
 #include "common/state/error_codes.h"
+#include "node/daemons/daemon_watch.h"
 
 namespace helium::cli {
 namespace {
 
 namespace fs = std::filesystem;
 
-// helium_node restarts the other daemons.
-Status restart_crashed_node_agent() {
+// Restarts helium_node if it has crashed or hangs. It does the same for the other daemons.
+Status restart_node_agent(std::optional<node::DaemonWatch>& watch) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   const node::Daemon agent = node::node_agent_daemon(cluster);
-  if (!node::has_crashed(agent)) return {};
+  if (!watch || watch->address() != agent.status) watch.emplace(agent);
+  if (watch->check() || !node::has_crashed(agent)) return {};
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   return node::has_crashed(agent) && !node::was_stopped_by_command(agent) ? node::start_daemons({agent}) : Status();
 }
@@ -46,11 +48,12 @@ Status supervise(const state::Cluster& cluster) {
   state::Cluster::ignores_invalid_edits = true;
   const DirWatch dir(cluster.dir());
   Status last;
+  std::optional<node::DaemonWatch> watch;
   while (wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0) {
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }
     last = switch_to_upgraded_program();
-    keep_first_error(last, restart_crashed_node_agent());
+    keep_first_error(last, restart_node_agent(watch));
     if (!last) print_progress("warning: {}", last.error().full_text());
   }
   return stop_cluster(node::StopMode::kFast);

@@ -39,6 +39,7 @@ enum class RelayKind {
   kWake,
   kPeerStatus,
   kCancel,
+  kReady,
 };
 inline bool is_stream(RelayKind kind) { return kind <= RelayKind::kConsoleSocket; }
 // Returns true for the requests with which an agent reaches another endpoint of its timeline.

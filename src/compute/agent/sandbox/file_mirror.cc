@@ -29,7 +29,8 @@ constexpr MirroredFile kMirroredFiles[] = {{kDisabledSettingsFile, 1 << 20, true
                                            {wire::kClaimsKeyFile, wire::kClaimsKeyBytes, true},
                                            {wire::kRolesCopy, wire::kRolesCopyBytes, false},
                                            {wire::kCatalogCopy, wire::kCatalogCopyBytes, false},
-                                           {wire::kHeartbeatFile, 0, false},
+                                           {wire::kHeartbeatFile, wire::kHeartbeatBytesMax, false},
+                                           {wire::kSubscriberFile, 0, true},
                                            {wire::kUncleanStopFile, 4096, false},
                                            {"fenced", 4096, false},
                                            {"elected", 4096, false}};
@@ -89,13 +90,14 @@ void FileMirror::read_events() {
 Result<size_t> FileMirror::copy_out(const std::string& name, size_t bytes_max) const {
   const Result<std::string> text = read_untrusted_file(inside_ / name, bytes_max);
   if (!text) {
-    if (::unlink(name.c_str()) != 0 || bytes_max == 0) return 0;
+    if (::unlink(name.c_str()) != 0 || name == wire::kHeartbeatFile) return 0;
     HELIUM_TRY(sync_dir("."));  // Outdated roles must not return after a power failure.
     return kCostOfSyncBytes;
   }
-  if (text->empty()) {  // The heartbeat changes only its time, and need not be durable.
-    HELIUM_TRY(open_file(name, O_CREAT | O_TRUNC | O_WRONLY));
-    return 0;
+  if (name == wire::kHeartbeatFile) {  // It need not be durable.
+    HELIUM_ASSIGN(const Fd file, open_file(name, O_CREAT | O_TRUNC | O_WRONLY));
+    HELIUM_TRY(pwrite_all(file, as_bytes(*text), 0));
+    return text->size();
   }
   HELIUM_TRY(write_durable(name, as_bytes(*text)));
   return text->size() + kCostOfSyncBytes;

@@ -50,4 +50,10 @@ Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort&
   return {};
 }
 
+bool may_have_subscriptions(const std::filesystem::path& pgdata, const vfs::CacheInspector& cache) {
+  const Result<uint32_t> relnode =
+      file_of_pg_subscription(read_file(pgdata / "global/pg_filenode.map").value_or(Bytes()));
+  return relnode && cache.nblocks(pg::RelTag{pg::kGlobalTablespace, 0, *relnode}) > 0u;
+}
+
 }  // namespace helium::agent

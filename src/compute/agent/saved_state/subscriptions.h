@@ -10,6 +10,7 @@
 
 #include "common/base/result.h"
 #include "compute/agent/pages/page_client.h"
+#include "compute/vfs/cache/cache_inspector.h"
 
 namespace helium::agent {
 
@@ -20,5 +21,8 @@ Result<bool> block_subscriptions(const std::filesystem::path& pgdata, PageClient
 // Disables the inherited subscriptions and unblocks the launcher. Call it once PostgreSQL accepts connections. After an
 // error the launcher stays blocked.
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres);
+
+// Returns true if pg_subscription has blocks. It runs no SQL and fetches nothing, so it cannot delay a stop.
+bool may_have_subscriptions(const std::filesystem::path& pgdata, const vfs::CacheInspector& cache);
 
 }  // namespace helium::agent

@@ -7,6 +7,7 @@
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -45,7 +46,7 @@ class ProgressCheck {
 
 }  // namespace
 
-Heartbeat::Heartbeat(const Compute& compute) {
+Heartbeat::Heartbeat(const Compute& compute, const DatabaseChecks& checks) {
   ::unlink(wire::kHeartbeatFile);
   Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
   if (!file) {
@@ -54,8 +55,16 @@ Heartbeat::Heartbeat(const Compute& compute) {
     return;
   }
   file_ = std::move(*file);
-  const auto beat = [this, progress = ProgressCheck(compute)]() mutable {
-    if (progress.has_advanced()) ::futimens(file_.get(), nullptr);
+  const auto beat = [this, &checks, written = wire::EndpointHealth(), progress = ProgressCheck(compute)]() mutable {
+    if (!progress.has_advanced()) return;
+    if (const wire::EndpointHealth health = checks.health(); health != written) {
+      std::string text = nlohmann::json(health).dump();
+      text.resize(health == wire::EndpointHealth() ? 0 : wire::kHeartbeatBytesMax / 2,
+                  ' ');  // A reader sees no old tail.
+      if (text.empty() ? ::ftruncate(file_.get(), 0) == 0 : pwrite_all(file_, as_bytes(text), 0).has_value())
+        written = health;
+    }
+    ::futimens(file_.get(), nullptr);
   };
   task_ = PeriodicTask(kHeartbeatInterval, PeriodicTask::FirstRun::kAfterInterval, beat);
 }

@@ -3,7 +3,7 @@
 //
 // Progress means that the main loop runs, that the cache's workers run, and that the status can be collected. Waiting
 // for storage does not stop any of these.
-// Ownership: the Compute outlives it. It creates the file in the current directory, and removes it at the end.
+// Ownership: its arguments outlive it. It creates the file in the current directory, and removes it at the end.
 // Errors: none. If the file cannot be created, the agent runs without being watched. Threads: it runs its own.
 
 #pragma once
@@ -11,12 +11,13 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/io/fd.h"
 #include "compute/agent/compute.h"
+#include "compute/agent/server/database_checks.h"
 
 namespace helium::agent {
 
 class Heartbeat {
  public:
-  explicit Heartbeat(const Compute& compute);
+  Heartbeat(const Compute& compute, const DatabaseChecks& checks);
   ~Heartbeat();
 
  private:

@@ -304,6 +304,9 @@ std::string status_json(const Compute& compute) {
       // The other lines come from PostgreSQL's log, which may contain users' statements.
       {"error", auth::is_enabled() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
+      {"commit_wait_seconds", state.waits.commit_wait_seconds},
+      {"page_wait_seconds", state.waits.page_wait_seconds},
+      {"login_wait_seconds", state.waits.login_wait_seconds},
   };
   if (state.status == ComputeStatus::kStopping) {
     std::chrono::duration<double> stalled = std::chrono::steady_clock::now() - state.stop_progress_at;

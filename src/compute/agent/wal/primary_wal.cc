@@ -237,11 +237,13 @@ std::string PrimaryWal::describe_missing_safekeepers(std::optional<Lsn> upto) co
 }
 
 std::vector<StorageWait> PrimaryWal::waits() const {
-  if (electing_) return {{"a majority of the safekeepers", describe_missing_safekeepers(std::nullopt), 0}};
+  if (electing_)
+    return {{"a majority of the safekeepers", describe_missing_safekeepers(std::nullopt), 0,
+             StorageWait::Delays::kCommits}};
   if (!started_) return {};
   const Lsn committed = commit_lsn(), shipped = shipped_lsn();
   if (shipped <= committed) return {};
-  return {{"a commit", describe_missing_safekeepers(shipped), committed.bytes()}};
+  return {{"a commit", describe_missing_safekeepers(shipped), committed.bytes(), StorageWait::Delays::kCommits}};
 }
 
 RestartState PrimaryWal::restart_state() const {

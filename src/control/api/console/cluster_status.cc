@@ -13,6 +13,8 @@
 #include "control/store/etcd/marker_options.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/front.h"
+#include "control/findings/collect.h"
+#include "control/findings/storage_findings.h"
 
 namespace helium::api {
 namespace {
@@ -26,34 +28,23 @@ json daemon_views(const state::Cluster& cluster, const clients::StorageHealth& h
   for (const node::Daemon& daemon : node::all_daemons(cluster)) {
     const bool is_up =
         responds.contains(daemon.name) ? responds.at(daemon.name) : node::find_daemon(daemon).has_value();
-    views.push_back({{"name", daemon.name}, {"is_up", is_up}, {"address", to_string(daemon.status)}});
+    views.push_back({{"name", daemon.name}, {"is_up", is_up}, {"address", daemon.address()}});
   }
   return views;
 }
 
-json redundancy_view(const clients::StorageHealth& health) {
-  constexpr size_t kFindingsMax = 200;
-  json findings = json::array();
-  for (const clients::BranchHealth& branch : health.branches) {
-    for (const clients::HealthFinding& finding : branch.health.findings) {
-      if (findings.size() == kFindingsMax) break;
-      findings.push_back({{"project_id", to_string(branch.id.tenant)},
-                          {"branch_id", branch.branch_id},
-                          {"branch_name", branch.branch_name},
-                          {"wal_copies", branch.health.wal_copies},
-                          {"kind", clients::to_string(finding.kind)},
-                          {"is_problem", finding.is_problem},
-                          {"text", finding.text}});
-    }
-  }
+json redundancy_view(const state::Cluster& cluster, const clients::StorageHealth& health) {
+  size_t copies = std::min(clients::kTargetWalCopies, health.safekeepers_up.size());
+  for (const clients::BranchHealth& each : health.branches)
+    if (each.has_wal) copies = std::min(copies, each.health.wal_copies);
   return {{"target_copies", clients::kTargetWalCopies},
+          {"copies", copies},
+          {"disks", std::min(copies, findings::count_wal_disks(cluster))},
           {"branches", health.branches.size()},
-          {"branches_with_wal", std::ranges::count(health.branches, true, &clients::BranchHealth::has_wal)},
-          {"findings", findings}};
+          {"branches_with_wal", std::ranges::count(health.branches, true, &clients::BranchHealth::has_wal)}};
 }
 
-json recovery_point_view(const state::Cluster& cluster) {
-  const std::optional<std::chrono::milliseconds> wal_lag = clients::fetch_recovery_point(cluster).lag;
+json recovery_point_view(const state::Cluster& cluster, clients::UploadLag wal_lag) {
   const std::optional<std::chrono::milliseconds> state_lag = backup::upload_status(cluster).lag;
   return {{"has_object_store", cluster.object_store().has_value()},
           {"wal_lag_seconds", wal_lag ? json(std::chrono::duration<double>(*wal_lag).count()) : json()},
@@ -92,20 +83,20 @@ json node_view(const controller::NodeSummary& summary) {
           {"endpoints", summary.placement.endpoints}};
 }
 
-json node_finding_view(const controller::NodeFinding& finding) {
-  return {{"is_problem", finding.is_problem}, {"text", finding.text}};
-}
-
 json describe_cluster(Call& call) {
-  const controller::NodeOverview overview = controller::fetch_node_overview(call.cluster.config);
-  const clients::StorageHealth health = clients::check_storage_health(call.cluster.config);
+  constexpr size_t kFindingsMax = 200;
+  const findings::Observations observed = findings::observe(call.cluster);
+  const auto& [health, recovery_point, overview] = observed;
+  std::vector<findings::Finding> found =
+      findings::collect(call.cluster, observed, findings::Scope::kRunningProjects).list;
+  found.resize(std::min(found.size(), kFindingsMax));
   return {{"id", call.cluster.config.cluster_id},
           {"version", HELIUM_VERSION},
           {"daemons", daemon_views(call.cluster, health)},
           {"nodes", views_of(overview.nodes, node_view)},
-          {"node_findings", views_of(overview.findings, node_finding_view)},
-          {"redundancy", redundancy_view(health)},
-          {"recovery_point", recovery_point_view(call.cluster)},
+          {"findings", found},
+          {"redundancy", redundancy_view(call.cluster, health)},
+          {"recovery_point", recovery_point_view(call.cluster, recovery_point.lag)},
           {"operations", cluster_operation_views(call.cluster)}};
 }
 

@@ -15,7 +15,7 @@
 namespace helium::control {
 
 HELIUM_FIELDS(Assignment, name, tenant, timeline, node, first_start, last_start, is_running, needs_start, is_moving)
-HELIUM_FIELDS(ComputeNodeRecord, is_up, is_down, takes_work, is_stopping, has_failed, platforms)
+HELIUM_FIELDS(ComputeNodeRecord, is_up, is_down, takes_work, is_stopping, has_failed, platforms, is_silent)
 
 namespace {
 

@@ -66,6 +66,7 @@ struct ComputeNodeRecord {
   bool is_up = false, is_down = false, takes_work = false, is_stopping = false;
   bool has_failed = false;                 // See ComputePlan::failed_nodes.
   std::map<int, std::string> platforms{};  // See ComputeNodeView.
+  bool is_silent = false;                  // True if it is down for another reason than its exclusion.
   friend bool operator==(const ComputeNodeRecord&, const ComputeNodeRecord&) = default;
 };
 using ComputeNodeRecords = std::map<state::NodeId, ComputeNodeRecord>;

@@ -12,19 +12,21 @@
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/compute_messages.h"
+#include "control/core/computes/replaced_primaries.h"
 
 namespace helium::control {
 namespace {
 
 // Stores the assignment and the launch in one commit. Returns the assignment.
-Result<Assignment> store_assigned_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t number) {
+Result<Assignment> store_assigned_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t number,
+                                         std::vector<state::Document> writes) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_assignment_record(cluster, endpoint.name));
   HELIUM_ASSIGN(const std::optional<Assignment> before, load_assignment(cluster, endpoint.name));
   const Assignment assignment = assignment_for_launch(
       before,
       {endpoint.name, to_string(endpoint.tenant), to_string(endpoint.timeline), node_of(cluster.config, endpoint)},
       number);
-  std::vector<state::Document> writes = launch_documents(endpoint, number);
+  std::ranges::move(launch_documents(endpoint, number), std::back_inserter(writes));
   writes.push_back(assignment_document(assignment));
   for (state::Document& each : platform_documents(cluster, endpoint)) writes.push_back(std::move(each));
   HELIUM_TRY(cluster.state().put(writes));
@@ -38,6 +40,7 @@ Result<node::LaunchedCompute> launch_compute(const state::Cluster& cluster, cons
                                              std::optional<uint64_t> latest_term) {
   HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
   drop_stale_role_caches(cluster, endpoint);
+  HELIUM_ASSIGN(std::vector<state::Document> writes, wait_for_replaced_primaries(cluster, endpoint));
   const state::NodeId node = node_of(cluster.config, endpoint);
   const bool is_own_node = node == cluster.config.own_node;
   node::ComputeOrder order{.action = node::ComputeAction::kStart,
@@ -57,7 +60,8 @@ Result<node::LaunchedCompute> launch_compute(const state::Cluster& cluster, cons
     order.credentials =
         auth::encode_credentials(keys.credentials_for(node::compute_claims(endpoint, order.start_number, node)));
   }
-  HELIUM_ASSIGN(const Assignment assignment, store_assigned_launch(cluster, endpoint, order.start_number));
+  HELIUM_ASSIGN(const Assignment assignment,
+                store_assigned_launch(cluster, endpoint, order.start_number, std::move(writes)));
   order.first_start = assignment.first_start;
   // After a move, the cache is empty.
   if (assignment.needs_start && flags.empty()) order.flags.emplace_back("--prewarm");

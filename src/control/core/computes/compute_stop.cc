@@ -23,6 +23,7 @@
 #include "node/endpoints/hung_agents.h"
 #include "node/endpoints/local_limits.h"
 #include "node/endpoints/saved_assignments.h"
+#include "control/core/computes/replaced_primaries.h"
 
 namespace helium::control {
 
@@ -90,7 +91,9 @@ AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& en
     return {};
   };
   host.fence = [&](const Assignment& assignment) -> Status {
-    if (!endpoint.is_primary() || assignment.timeline != to_string(endpoint.timeline)) return {};
+    if (!endpoint.is_primary()) return {};
+    if (cluster.config.nodes.size() > 1) HELIUM_TRY(record_replaced_primary(cluster, endpoint, assignment.node));
+    if (assignment.timeline != to_string(endpoint.timeline)) return {};
     // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
     const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
     if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return {};

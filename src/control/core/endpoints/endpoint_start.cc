@@ -31,6 +31,8 @@
 #include "node/endpoints/launcher.h"
 #include "node/endpoints/old_primaries.h"
 #include "node/endpoints/saved_assignments.h"
+#include "control/core/computes/replaced_primaries.h"
+#include "control/core/endpoints/system_settings.h"
 
 namespace helium::control {
 namespace {
@@ -157,8 +159,7 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
 }
 
 // After a takeover, kills the PostgreSQL processes of replaced primaries whose agent does not respond. The new
-// primary's agent normally does this through the timeline's primary lock file, but it cannot for a primary that runs on
-// another node.
+// primary's agent normally does this, but it cannot without the timeline's primary lock file.
 void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<RunningPrimary>& primaries,
                              const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < primaries.size(); ++i) {
@@ -166,8 +167,6 @@ void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<Ru
     const Endpoint& replaced = primaries[i].endpoint;
     if (primaries[i].state != ComputeState::kUnresponsive || find_compute(cluster, replaced) != agents[i]) continue;
     node::kill_postgres_of(cluster, replaced);
-    // The controller would otherwise fail it over. If this fails, that start finds the branch in use.
-    if (!is_local(cluster.config, replaced)) (void)end_assignment(cluster, replaced);
   }
 }
 
@@ -245,6 +244,24 @@ struct Launch {
   bool is_attempted = false;  // If so, it may have stopped another primary, which must restart after a failure.
 };
 
+// Assigns the branch's other primaries to the endpoint's node, if they may run on another one. Only a change of its
+// route ends the reads of a primary whose node does not respond.
+Status end_primaries_on_other_nodes(state::Cluster& cluster, const Endpoint& endpoint) {
+  const state::NodeId target = node_of(cluster.config, endpoint);
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    const state::NodeId node = node_of(cluster.config, other);
+    if (!other.conflicts_with(endpoint) || node == target) continue;
+    HELIUM_ASSIGN(const ReplacedPrimaries replaced, load_replaced_primaries(cluster, endpoint));
+    HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, other.name));
+    if (!assignment && !replaced.contains(node)) continue;
+    HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
+    (void)save_observed_catalog(cluster, other);  // Its node may not respond.
+    (void)import_system_settings(cluster, other);
+    HELIUM_TRY(reassign(cluster, other, target, /*needs_start=*/false));
+  }
+  return {};
+}
+
 // Launches an endpoint that has no agent. The caller holds its LaunchLock. Returns false if the start is skipped.
 Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& request, Launch& launch) {
   Endpoint& endpoint = launch.endpoint;
@@ -281,6 +298,7 @@ Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& reques
                 register_launch(cluster, endpoint, launch.storage, /*sets_autostart=*/!launch.takes_over));
   launch.is_attempted = true;
   HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
+  HELIUM_TRY(end_primaries_on_other_nodes(cluster, endpoint));
   const bool has_running_primary = std::ranges::any_of(
       primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
   HELIUM_ASSIGN(launch.compute, launch_compute(cluster, endpoint, has_running_primary,

@@ -8,6 +8,8 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/old_primaries.h"
+#include <future>
+#include <thread>
 
 namespace helium::control {
 namespace {
@@ -15,7 +17,13 @@ namespace {
 constexpr Timeout kFenceTimeout = std::chrono::seconds(10);
 
 Result<Lsn> win_election(walclient::WalProposer::Options options) {
-  HELIUM_ASSIGN(const auto elected, walclient::WalProposer(std::move(options)).elect(kFenceTimeout));
+  auto proposer = std::make_unique<walclient::WalProposer>(std::move(options));
+  HELIUM_ASSIGN(const auto elected, proposer->elect(kFenceTimeout));
+  // Its destructor waits for a connection attempt to a dead safekeeper, and a failover must not.
+  std::packaged_task<void()> destroy([ended = std::move(proposer)]() mutable { ended.reset(); });
+  const std::future<void> destroyed = destroy.get_future();
+  std::thread(std::move(destroy)).detach();
+  destroyed.wait_for(std::chrono::milliseconds(50));
   return elected.start_lsn;
 }
 

@@ -13,6 +13,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/core/storage_errors.h"
 #include "control/store/endpoint_records.h"
+#include "control/core/endpoints/wake_failures.h"
 
 namespace helium::control {
 namespace {
@@ -67,8 +68,13 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
   Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
   // Retry once if the agent died during the start. It may have been killed while starting, or it may have been a hung
   // agent that was mistaken for a starting one and then killed.
-  if (!started && started.error().code == ErrorCode::kInternal)
+  if (!started && started.error().code == ErrorCode::kInternal) {
+    record_exit_during_wake(node_of(cluster.config, endpoint), name);
     started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
+  }
+  if (!is_temporary(endpoint) &&
+      (started || (started.error().code != kNotAllowed && started.error().code != kBranchInUse)))
+    record_wake(cluster, endpoint, started.has_value());
   return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));
 }
 

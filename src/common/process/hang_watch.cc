@@ -1,0 +1,40 @@
+#include "common/process/hang_watch.h"
+
+#include <charconv>
+#include <fmt/format.h>
+#include "common/io/durable_file.h"
+#include "common/io/fd.h"
+#include "common/io/entry_names.h"
+
+namespace helium::process {
+
+std::chrono::milliseconds hang_timeout() {
+  const char* const text = std::getenv("HELIUM_HANG_TIMEOUT_SECONDS");
+  const std::string_view value = text == nullptr ? "" : text;
+  uint32_t seconds = 0;
+  const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), seconds);
+  return std::chrono::seconds(error == std::errc() && end == value.data() + value.size() ? seconds : 10);
+}
+
+ProcessState read_process_state(pid_t pid) {
+  ProcessState highest = ProcessState::kSleeping;
+  for (const std::string& thread : entry_names(fmt::format("/proc/{}/task", pid))) {
+    const std::string stat = read_text_file(fmt::format("/proc/{}/task/{}/stat", pid, thread)).value_or("");
+    const size_t command_end = stat.rfind(") ");
+    const size_t index = command_end == stat.npos ? stat.npos : std::string_view("SRDT").find(stat[command_end + 2]);
+    if (index != stat.npos) highest = std::max(highest, static_cast<ProcessState>(index));
+  }
+  return highest;
+}
+
+std::chrono::milliseconds HangWatch::on_no_progress(Clock::time_point now, ProcessState state) {
+  const auto gap =
+      std::min<Clock::duration>(now - std::exchange(observed_at_, now).value_or(now), std::chrono::seconds(4));
+  if (state == ProcessState::kWaitsForDisk)
+    hung_for_ = {};
+  else
+    hung_for_ += state == ProcessState::kRunnable ? gap / 6 : gap;
+  return std::chrono::duration_cast<std::chrono::milliseconds>(hung_for_);
+}
+
+}  // namespace helium::process

@@ -1,0 +1,63 @@
+#include "control/core/endpoints/wake_failures.h"
+
+#include "control/store/documents.h"
+#include "common/base/threads/mutex.h"
+
+namespace helium::control {
+namespace {
+
+constexpr const char* kWakeFailureKind = "wake_failure";
+constexpr state::UnixMillis kWakeFailureLifetimeMs = 180'000;
+
+struct WakeFailure {
+  state::UnixMillis at = 0;
+  bool is_repeated = false;
+};
+HELIUM_FIELDS(WakeFailure, at, is_repeated)
+
+struct AgentExits {
+  std::chrono::steady_clock::time_point first = std::chrono::steady_clock::now(), last{};
+};
+Mutex agent_exits_mutex;
+std::map<std::pair<state::NodeId, std::string>, AgentExits> agent_exits GUARDED_BY(agent_exits_mutex);
+
+}  // namespace
+
+void record_wake(const state::Cluster& cluster, const state::Endpoint& endpoint, bool has_succeeded) {
+  const auto last = load_document<WakeFailure>(cluster, kWakeFailureKind, endpoint.name).value_or(WakeFailure());
+  const state::UnixMillis now = state::unix_millis();
+  if (has_succeeded ? last.at == 0 : now - last.at < 10'000) return;
+  const WakeFailure failure{now, now - last.at < kWakeFailureLifetimeMs};
+  (void)cluster.state().put(
+      {{kWakeFailureKind, endpoint.name, to_string(endpoint.tenant), has_succeeded ? "" : json_text(failure)}});
+}
+
+std::vector<std::string> find_failing_wakes(const state::Cluster& cluster) {
+  std::vector<std::string> names;
+  for (const state::Document& each :
+       cluster.state().list_all(kWakeFailureKind).value_or(std::vector<state::Document>())) {
+    const auto failure = decode_document<WakeFailure>(kWakeFailureKind, each.body);
+    if (failure && failure->is_repeated && state::unix_millis() - failure->at < kWakeFailureLifetimeMs)
+      names.push_back(each.id);
+  }
+  return names;
+}
+
+void record_exit_during_wake(state::NodeId node, const std::string& name) {
+  const MutexLock lock(agent_exits_mutex);
+  AgentExits& exits = agent_exits[{node, name}];
+  exits.last = std::chrono::steady_clock::now();
+}
+
+std::map<std::pair<state::NodeId, std::string>, std::chrono::seconds> find_exiting_agents() {
+  const MutexLock lock(agent_exits_mutex);
+  std::erase_if(agent_exits, [](const auto& each) {
+    return std::chrono::abs(std::chrono::steady_clock::now() - each.second.last) > std::chrono::seconds(5);
+  });
+  std::map<std::pair<state::NodeId, std::string>, std::chrono::seconds> found;
+  for (const auto& [key, exits] : agent_exits)
+    found[key] = std::chrono::ceil<std::chrono::seconds>(exits.last - exits.first);
+  return found;
+}
+
+}  // namespace helium::control

@@ -1,0 +1,67 @@
+#include "control/findings/collect.h"
+
+#include <future>
+#include "control/clients/health_check.h"
+#include "control/findings/node_findings.h"
+#include "control/findings/storage_findings.h"
+#include "control/findings/zone_loss.h"
+#include "control/store/endpoint_records.h"
+#include "node/daemons/disk_check.h"
+#include "node/daemons/front.h"
+#include "control/core/endpoints/wake_failures.h"
+#include "control/core/computes/node_calls.h"
+
+namespace helium::findings {
+
+Observations observe(const state::Cluster& cluster) {
+  auto storage = std::async(clients::check_storage_health, cluster.config);
+  auto nodes = std::async(controller::fetch_node_overview, cluster.config);
+  clients::RecoveryPoint point = clients::fetch_recovery_point(cluster);
+  return {storage.get(), std::move(point), nodes.get()};
+}
+
+Findings judge(const state::Cluster& cluster, const Observations& observed, Scope scope) {
+  const state::ClusterConfig& config = cluster.config;
+  const std::string own = name_of_node(config, config.own_node);
+  Findings findings;
+  if (!observed.nodes.has_response)
+    findings
+        .add(
+            "control_plane_down",
+            "the health of the nodes is unknown, and the other information may be out of date, because this node's control plane does not respond. Run 'helium start', or use another control node.")
+        .node = own;
+  add_disk_findings(own, node::measure_disk(cluster), findings);
+  if (scope == Scope::kEverything) inspect_own_daemons(cluster, findings);
+  add_node_findings(config, observed.nodes, scope == Scope::kEverything, findings);
+  for (const auto& [id, report] : observed.nodes.reports) {
+    for (const auto& [name, health] : report.endpoints) {
+      const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
+      if (endpoint && state::node_of(config, *endpoint) == id)
+        add_progress_findings(config, *endpoint, health, findings);
+    }
+  }
+  for (const std::string& name : control::find_failing_wakes(cluster)) {
+    const Result<state::Endpoint> endpoint = control::find_endpoint(cluster, name);
+    if (!endpoint || control::compute_state(cluster, *endpoint) == state::ComputeState::kRunning) continue;
+    Finding& added =
+        findings.add("endpoint_failed",
+                     fmt::format("the wakes of endpoint {0} keep failing. Check 'helium logs control {0}'.", name));
+    added.node = name_of_node(config, state::node_of(config, *endpoint));
+    added.project_id = to_string(endpoint->tenant);
+  }
+  add_branch_findings(cluster, observed.storage, findings);
+  add_backup_findings(cluster, observed.recovery_point, findings);
+  inspect_certificates(cluster, findings);
+  if (observed.nodes.has_leader && config.nodes.size() > 1)
+    add_zone_loss_findings(config, observed.nodes, read_zone_loss_input(cluster), findings);
+  return findings;
+}
+
+Findings collect(const state::Cluster& cluster, const Observations& observed, Scope scope) {
+  Findings findings = judge(cluster, observed, scope);
+  inspect_projects(cluster, observed.storage, scope, findings);
+  findings.sort();
+  return findings;
+}
+
+}  // namespace helium::findings
