@@ -7,14 +7,18 @@ therefore fails at once. A bridge in one more network namespace joins the hosts,
 
 import contextlib
 import ctypes
+import fcntl
 import os
 import pathlib
 import shutil
+import struct
 import subprocess
+import time
 
 HOME = pathlib.Path("/srv/helium")  # a host's disk, and the working directory of its commands
 PROGRAMS = pathlib.Path("/srv/programs")  # where a host sees Helium's programs
 CLONE_NEWNET = 0x40000000
+EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2  # Linux 6.1, fs/ext4/ext4.h
 
 # The first process of a host. Bash reaps the orphans that it inherits, and ends when its input is closed. It first kills
 # and reaps the host's other processes, because their processor time would not be counted if the kernel did that.
@@ -134,6 +138,7 @@ class Host:
         self.environment |= variables | {"HELIUM_PASS_VARIABLES": ",".join(variables)}
         (self.disk / "clock_offset.new").write_text(f"{seconds:+d}\n")
         (self.disk / "clock_offset.new").rename(self.disk / "clock_offset")
+        subprocess.run(["sync", self.disk / "clock_offset", self.disk], check=True)
 
     def command(self, *arguments):
         """Returns a command line that runs a program on the host."""
@@ -164,6 +169,47 @@ class Host:
                        input=f"flush ruleset\ntable inet faults {{\nchain input {{\ntype filter hook input priority 0\n{rules}}}\n}}\n")
 
 
+class HostWithDisk(Host):
+    """A host with its own ext4 file system, which can fail. `disk` shows its files only while the host is up."""
+
+    def boot(self):
+        image = self.disk / "image"
+        while image.exists() and subprocess.check_output(["losetup", "--associated", image]):
+            time.sleep(0.1)  # The kernel releases the device some time after a crash.
+        super().boot()
+        if not image.exists():
+            self.run("mkfs.ext4", "-q", "-m0", "-Elazy_journal_init", "image", "6G")
+        self.run("mount", "-o", "loop,noinit_itable,errors=remount-ro", "image", HOME)
+        self.run("sh", "-ec", "cd /proc/sys/kernel/random; cp uuid /run/boot_id; mount --bind /run/boot_id boot_id")
+        self.disk = pathlib.Path(f"/proc/{self.pid}/root{HOME}")
+
+    def crash(self):
+        """Cuts the power, which loses the writes that were not synced. It leaves a copy of the logs beside the image."""
+        _ip(self.network.pid, f"link set port{self.number} down")
+        directory = self.network.dir / self.name / "disk"
+        subprocess.run(f"find . -name '*.log' | xargs -r cp --parents -t {directory}", shell=True, cwd=self.disk, stderr=subprocess.DEVNULL)
+        descriptor = os.open(self.disk, os.O_RDONLY)
+        fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
+        os.close(descriptor)
+        super().crash()
+        self.disk = directory
+
+    @contextlib.contextmanager
+    def frozen_disk(self):
+        """Blocks all writes. A helper process thaws the disk even if this one is killed."""
+        holder = _start_holder(["sh", "-c", f"cd {self.disk} && fsfreeze --freeze . && echo ready && (read _; fsfreeze --unfreeze .)"])
+        try:
+            yield
+        finally:
+            _stop_holder(holder)
+
+    def make_disk_read_only(self):
+        """Reports an error to the file system, which then refuses writes until the next boot."""
+        device = pathlib.Path(self.run("findmnt", "-no", "SOURCE", "--direction=backward", "--first-only", HOME).stdout.strip()).name
+        assert device.startswith("loop"), device
+        pathlib.Path("/sys/fs/ext4", device, "trigger_fs_error").write_text("injected")
+
+
 class Network:
     """The bridge and its hosts. It is a context manager. Inside the context, the calling thread and the threads and
     processes that it starts are on the bridge, at `address`. They can connect to the hosts and serve them, and no
@@ -172,7 +218,7 @@ class Network:
     def __init__(self, directory, programs, ipv6=False):
         self.dir, self.programs, self.ipv6 = pathlib.Path(directory), programs, ipv6
         self.address = self.address_of(1)
-        self.hosts = {}
+        self.hosts, self.host_class = {}, Host
         self._cleanup = contextlib.ExitStack()
 
     def __enter__(self):
@@ -194,7 +240,7 @@ class Network:
 
     def add_host(self, name, programs=None):
         """Creates a host and boots it."""
-        host = self.hosts[name] = Host(self, name, 11 + len(self.hosts), programs or self.programs)
+        host = self.hosts[name] = self.host_class(self, name, 11 + len(self.hosts), programs or self.programs)
         with open(self.dir / "hosts", "a") as names:
             names.write(f"{host.address} {name}\n")
         host.boot()

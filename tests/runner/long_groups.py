@@ -11,6 +11,7 @@ SIMULATION_HOURS = 0.25
 # A long pytest test belongs to the first group whose pattern is found in its name, so the last group takes the rest.
 PATTERNS = {
     "branch-storm": r"test_a_long_storm",
+    "overload": r"test_overload_long_queries",
     "zone-chaos": r"test_zone_chaos",
     "kubernetes": r"test_kubernetes",
     "control-nodes": r"cluster/test_(control_|releases|restore_nodes|rolling_restart)",

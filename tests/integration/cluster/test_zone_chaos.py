@@ -1,7 +1,8 @@
 """Goal: a cluster in three zones loses no acknowledged commit and keeps transactions isolated, whichever zone fails.
 
-Method: the list-append and ledger workloads run through the proxies of all zones, while one zone after another crashes,
-pauses, is cut off or has a wrong clock. Commits must continue during the faults, and no command helps the cluster. At the
+Method: the list-append and ledger workloads run through the proxies of all zones, while one zone after another gets one
+or two of the faults in harness/zone_faults.py. All settings have their defaults, and no read may be stale.
+Commits must continue during the faults, and no command helps the cluster. At the
 end the cluster must have full redundancy again, and must stop moving data.
 """
 
@@ -11,16 +12,19 @@ import json
 import os
 import random
 import re
+import subprocess
 import time
 
 import pytest
 
 import ledger
 import list_append
-from harness.zones import ThreeZones, ViaProxy, three_zones
+from harness.cluster import PG_BIN
+from harness.outage_probe import OutageProbe
+from harness.zone_faults import FAULTS, FaultyZones, ZoneFaults, random_pair
+from harness.zones import ViaProxy, three_zones
 from system import fault_seed, wait_for_progress
 from test_list_append import assert_clean
-from zone_faults import ZoneFaults
 
 pytestmark = pytest.mark.cold
 
@@ -28,18 +32,9 @@ pytestmark = pytest.mark.cold
 DAMAGE = re.compile(r"CHECK failed|check failed|PANIC|checksum mismatch|invalid page|terminated by signal (6|11)|terminate called")
 
 
-class ZonesWithClocks(ThreeZones):
-    def add_host(self, name):
-        host = super().add_host(name)
-        host.set_clock_offset(0)
-        return host
-
-
 @pytest.fixture
 def cluster(network):
-    with three_zones(network, ZonesWithClocks) as result:
-        # The default would stop the failovers of a project after the second one, because real zones do not fail so often.
-        result.helium("cluster", "placement", "--failover-window", "0s")
+    with three_zones(network, FaultyZones) as result:
         yield result
     warnings = collections.Counter(json.loads(line.partition(": ")[2])["msg"] for line in result.unexpected_log_lines())
     print(*(f"{count} warnings: {message}" for message, count in warnings.most_common()), sep="\n")
@@ -89,20 +84,26 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir):
     faults, rounds = ZoneFaults(cluster, rng), 0
     end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", 1800))
     cluster.wait_until_redundant()
-    with running(writers, appenders):
+    singles = rng.sample(FAULTS, len(FAULTS))
+    with running(writers, appenders), OutageProbe(cluster, branches[0]) as probe:
         wait_for_commits("before the faults")
-        while (rounds := rounds + 1) <= len(faults.kinds) or time.monotonic() < end:
-            is_first_of_its_kind = rounds <= len(faults.kinds)
-            # The first fault of each kind hits an endpoint's zone, and lasts until it is detected. Later ones also end earlier.
-            victim = cluster.host_of_endpoint(rng.choice(branches)) if is_first_of_its_kind else rng.choice(list(cluster.hosts.values()))
-            with faults.next(victim) as fault:
+        while (rounds := rounds + 1) and time.monotonic() < end:
+            names = singles.pop() if singles and rounds % 4 else random_pair(rng)
+            victim = rng.choice([cluster.host_of_endpoint(branches[0])] * 3 + [cluster.leader(), rng.choice(list(cluster.hosts.values()))])
+            since = time.monotonic()
+            with faults.inject(names, victim) as fault:
                 print(f"{time.strftime('%T')} round {rounds}: {fault}", flush=True)
-                time.sleep(7 if is_first_of_its_kind else rng.choice([0.5, 3, 5, 7, 20]))
-                if is_first_of_its_kind or rng.random() < 0.7:
+                if rng.random() < 0.15:  # The fault ends while Helium reacts to it.
+                    time.sleep(rng.choice([0.5, 3, 5, 7]))
+                else:
+                    print(f"  longest outage {probe.hold(since, victim, rng.choice([20, 20, 40])):.1f} s", flush=True)
                     wait_for_commits("during the fault")
             wait_for_commits("after the fault")
-            if is_first_of_its_kind or rng.random() < 0.5:  # Otherwise the next fault interrupts the repair.
-                cluster.wait_until_redundant()
+            assert probe.stale_reads == []
+            if rng.random() < 0.8:  # Otherwise the next fault interrupts the repair.
+                cluster.wait_until_up()
+        probe.audit()
+        cluster.helium("cluster", "placement", "--return-delay", "0s")  # After so many failures, it would last for half an hour.
         cluster.wait_until_redundant()
         for client in writers.writers:
             wait_for_progress(lambda: client.acknowledged, 5, "commits through each proxy", writers.state)
@@ -119,3 +120,23 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir):
     appenders.read_everything(lists[0])
     assert_clean(appenders.history(), "strict serializable")
     print(f"{rounds - 1} faults, {acknowledged} acknowledged rows, {unknown} with unknown outcome, {appenders.acknowledged()} list transactions")
+
+
+@pytest.mark.long
+def test_overload_long_queries_and_lock_waits_move_nothing(cluster):
+    branch = cluster.api.project()
+    client, seconds = ViaProxy(branch, cluster.hosts["b"]), int(os.environ.get("HELIUM_FAULT_SECONDS", 1800))
+    subprocess.run([PG_BIN / "pgbench", "-iqs5", client.dsn()], check=True)
+    before = locations(cluster, [branch]), client.sql("SELECT pg_postmaster_start_time()")
+    with client.connect() as holder, client.connect() as waiter, client.connect() as busy:
+        holder.execute("SELECT pg_advisory_lock(1)")
+        waiter.pgconn.send_query(b"SELECT pg_advisory_lock(1)")
+        busy.pgconn.send_query(b"DO 'BEGIN LOOP PERFORM md5(g::text) FROM generate_series(1, 10000) g; COMMIT; END LOOP; END'")
+        loads = [subprocess.Popen([PG_BIN / "pgbench", "-n", f"-T{seconds}", *options, client.dsn()]) for options in (["-c60"], ["-c10", "-SC"])]
+        assert [each.wait() for each in loads] == [0, 0]
+        for session in waiter, busy:
+            session.cancel()
+            session.close()
+    assert (locations(cluster, [branch]), client.sql("SELECT pg_postmaster_start_time()")) == before
+    logs = "".join((host.disk / ".helium" / name).read_text() for host in cluster.hosts.values() for name in ("control.log", "node.log"))
+    assert re.findall(".*(?:failing over|excluded a node|killing a).*", logs) == []
