@@ -175,6 +175,9 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   HELIUM_TRY(plan_state_.read(cluster));
 
   placement::ClusterView daemons = view_daemons(cluster.config, *plan_state_.records, detector());
+  const nodes::RecentReports reports = reports_.recent();
+  for (placement::DaemonView& each : daemons.pageservers)
+    each.lacks_store = nodes::lacks_store_alone(cluster.config, reports, each.node);
   (void)restarts_.mark_stopping_nodes(cluster, daemons);  // The next plan repeats it.
   const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
   const bool is_still_settled = settled_ && computes_.stuck_tenants().empty() && !plan_state_.has_changed &&

@@ -86,8 +86,9 @@ struct DaemonView {
   uint64_t id = 0;
   uint64_t node = 0;
   Health health{};
-  bool is_spare = false;    // A safekeeper that gets no timelines.
-  bool is_filling = false;  // A new pageserver, which takes tenants from others until it has its share.
+  bool is_spare = false;     // A safekeeper that gets no timelines.
+  bool is_filling = false;   // A new pageserver, which takes tenants from others until it has its share.
+  bool lacks_store = false;  // Its node reports that, so it is no sign of a fault in the control node's network.
   friend bool operator==(const DaemonView&, const DaemonView&) = default;
 };
 

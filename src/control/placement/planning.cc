@@ -30,7 +30,7 @@ bool Sites::is_mass_failure(const Policy& policy) const {
     for (const Site& other : all) {
       if (other.node != site.node) continue;
       is_first &= other.id() >= site.id();
-      has_daemon_up |= other.health().is_up();
+      has_daemon_up |= other.health().is_up() || other.daemon->lacks_store;
       silence = std::min(silence, other.health().silence);
     }
     if (!is_first) continue;

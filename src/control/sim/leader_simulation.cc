@@ -206,7 +206,9 @@ void LeaderSimulation::send_reports() {
     leader_->reports.add(
         id, {.clock_ms = state::unix_millis(),
              .daemons = {{fmt::format("safekeeper-{}", id), true}, {fmt::format("pageserver-{}", id), true}},
-             .node = id});
+             .node = id,
+             .store_silent_seconds = reports_no_store && no_store.contains(id) ? 60u : 0,
+             .store_working_seconds = no_store.contains(id) ? 0 : 60u});
   }
 }
 

@@ -40,8 +40,9 @@ class LeaderSimulation {
   // Change these fields only between calls.
   SimulatedDaemons daemons;
   std::set<state::NodeId> cut_off;   // They cannot reach the leader, but their agents can still commit.
-  std::set<state::NodeId> no_store;  // They cannot attach a tenant, and do not report that.
-  unsigned fault_percent = 0;        // Such a request is lost, loses its response, or arrives after its timeout.
+  std::set<state::NodeId> no_store;  // They cannot attach a tenant.
+  bool reports_no_store = false;
+  unsigned fault_percent = 0;  // Such a request is lost, loses its response, or arrives after its timeout.
   // The leader crashes when this reaches 0. Each commit of a tenant is a step, and so are the beginning and the end of
   // a request that changes something.
   int steps_until_crash = -1;

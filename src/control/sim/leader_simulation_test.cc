@@ -135,12 +135,14 @@ TEST(LeaderModel, SchedulesKeepTheInvariants) { run_leader_schedules(kSanitized 
 TEST(LeaderModel, LongSeriesOfSchedulesKeepsTheInvariants) { run_leader_schedules(kSanitized ? 50 : 1000); }
 
 TEST(LeaderModel, AFailoverThatFailsTriesAnotherTarget) {
-  for (const state::NodeId offset : {1, 2}) {  // One of the two is the secondary.
+  for (const auto& [offset, is_reported] :
+       {std::pair(1u, false), {2u, false}, {1u, true}}) {  // One offset is the secondary's.
     LeaderSimulation leader(1);
     SimulatedUser user{leader};
     leader.run_for(5s);
     const state::NodeId source = leader.state().tenants.at(0).pageserver;
     leader.cut_off = {source};
+    leader.reports_no_store = is_reported;
     leader.no_store = {2 + (source - 2 + offset) % 3};
     for (int second = 0; second < 20; ++second) leader.run_for(1s);
     EXPECT_EQ(leader.state().tenants.at(0).pageserver, 2 + (source + 1 - offset) % 3);
