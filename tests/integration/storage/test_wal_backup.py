@@ -127,6 +127,7 @@ def test_stops_upload_everything_and_neither_a_copy_nor_a_lost_store_does_harm(m
     main.sql("INSERT INTO t VALUES (1)")
     last = main.lsn()
     assert recovery_point(cluster)["lag_seconds"] > 0 and stored_lsn(store, cluster) < parse_lsn(last)
+    cluster.helium("proxy", "start")  # Without it, doctor reports a problem.
     assert "on the same disk as the cluster" in cluster.helium("doctor")
     main.stop()
     wait_for_upload(store, cluster, last)
