@@ -38,13 +38,16 @@ TEST(ConnectionStrings, NamesAndPasswordsAreEncoded) {
 
 }  // namespace
 TEST(ConnectionStrings, ListAllProxiesUnlessANameStandsForThem) {
-state::ClusterConfig config;
-config.nodes = {{.id = 1, .host = "a", .roles = state::all_node_roles()}, {.id = 2, .host = "b", .roles = {state::NodeRole::kProxy}}, {.id = 3, .host = "c", .roles = {state::NodeRole::kCompute}}};
-EXPECT_TRUE(listed_proxies(config).empty());  // They listen on loopback.
-config.proxy.listen.host = "0.0.0.0";
-EXPECT_EQ(format_connection_uri(config.proxy, {"ep-a", "r", "p", "db", listed_proxies(config)}), "postgresql://r:p@a:4432,b:4432/db?sslmode=require&connect_timeout=10&options=endpoint%3Dep-a");
-config.proxy.public_address = "db.example";
-EXPECT_TRUE(listed_proxies(config).empty());
+  state::ClusterConfig config;
+  config.nodes = {{.id = 1, .host = "a", .roles = state::all_node_roles()},
+                  {.id = 2, .host = "b", .roles = {state::NodeRole::kProxy}},
+                  {.id = 3, .host = "c", .roles = {state::NodeRole::kCompute}}};
+  EXPECT_TRUE(listed_proxies(config).empty());  // They listen on loopback.
+  config.proxy.listen.host = "0.0.0.0";
+  EXPECT_EQ(format_connection_uri(config.proxy, {"ep-a", "r", "p", "db", listed_proxies(config)}),
+            "postgresql://r:p@a:4432,b:4432/db?sslmode=require&connect_timeout=10&options=endpoint%3Dep-a");
+  config.proxy.public_address = "db.example";
+  EXPECT_TRUE(listed_proxies(config).empty());
 }
 
 }  // namespace helium::api

@@ -70,7 +70,8 @@ def test_the_server_knows_every_field_of_the_openapi_file():
     source += source_text("src/control/features/merges") + source_text("src/diff/merge") + source_text("src/diff/schema")
     source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     source += source_text("src/compute/transfer/copy") + source_text("src/control/features/copies")  # columns and reports of copies
-    for fields in re.findall(r"HELIUM_FIELDS\((.*?)\)\n", (ROOT / "src/common/state/project_settings.h").read_text(), re.S):
+    declared = "".join((ROOT / "src" / name).read_text() for name in ("common/state/project_settings.h", "control/findings/finding.h"))
+    for fields in re.findall(r"HELIUM_FIELDS\((.*?)\)\n", declared, re.S):
         source += re.sub(r"\w+", r'"\g<0>"', fields)
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
 

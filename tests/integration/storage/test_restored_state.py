@@ -280,6 +280,7 @@ def test_an_old_control_db_loses_no_branch(restored):
     assert_serves(cluster.endpoint("grandchild", options=["--pg-port", str(cluster.endpoint_port + 10), "--http-port",
                                                           str(cluster.endpoint_port + 11)]), [1, 2, 3])
     assert_serves(cluster.endpoints["child"], [1, 2, 3])
+    cluster.helium("proxy", "start")  # Without it, doctor reports a problem.
     assert doctor(cluster) == ""
 
 
