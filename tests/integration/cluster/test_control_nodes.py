@@ -25,6 +25,8 @@ ETH_P_ALL = 3
 def cluster(one_machine):
     """Three control nodes. The project `cluster.main` is older than etcd."""
     cluster = one_machine
+    # These tests stop helium_control and etcd, and need them to stay stopped.
+    cluster.hang_timeout = cluster.host.environment["HELIUM_HANG_TIMEOUT_SECONDS"] = "0"
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.main = cluster.api.project()
     cluster.main.sql("CREATE TABLE t AS SELECT 1 AS x")
