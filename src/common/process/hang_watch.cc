@@ -28,8 +28,7 @@ ProcessState read_process_state(pid_t pid) {
 }
 
 std::chrono::milliseconds HangWatch::on_no_progress(Clock::time_point now, ProcessState state) {
-  const auto gap =
-      std::min<Clock::duration>(now - std::exchange(observed_at_, now).value_or(now), std::chrono::seconds(4));
+  const auto gap = std::min<Clock::duration>(now - std::exchange(observed_at_, now).value_or(now), longest_gap_);
   if (state == ProcessState::kWaitsForDisk)
     hung_for_ = {};
   else

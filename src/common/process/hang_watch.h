@@ -20,10 +20,13 @@ ProcessState read_process_state(pid_t pid);
 //
 // A wait for the disk does not count, because a new process would have to wait too. The time in which the process is
 // runnable counts little: it may be in an endless loop, but more likely the machine is overloaded. A gap between two
-// calls counts as four seconds at most, because the caller may have been paused together with the process.
+// calls counts as `longest_gap` at most, because the caller may have been paused together with the process.
 class HangWatch {
  public:
   using Clock = std::chrono::steady_clock;
+
+  explicit HangWatch(std::chrono::seconds longest_gap) : longest_gap_(longest_gap) {}
+  HangWatch() = default;
 
   void on_progress(Clock::time_point now) {
     observed_at_ = now;
@@ -33,6 +36,7 @@ class HangWatch {
   std::chrono::milliseconds on_no_progress(Clock::time_point now, ProcessState state);
 
  private:
+  std::chrono::seconds longest_gap_{4};
   std::optional<Clock::time_point> observed_at_;
   Clock::duration hung_for_{};
 };

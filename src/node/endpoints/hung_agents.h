@@ -30,7 +30,7 @@ class HeartbeatWatch {
 
  private:
   std::optional<Heartbeat> last_;
-  process::HangWatch hang_;
+  process::HangWatch hang_{std::chrono::seconds(2)};
 };
 
 // Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,

@@ -36,7 +36,7 @@
   X(uint32_t, endpoints_max, {2000}, "endpoints-max", kImmediate, limit, "Maximum number of endpoints in a project.") \
   X(uint32_t, recovery_seconds, {7 * 86400}, "recovery-period", kImmediate, period,                                   \
     "How long a deleted branch or project can be recovered.")                                                         \
-  X(std::string, findings_project, {}, "findings-project", kImmediate, text,                                          \
+  X(std::string, findings_project, {}, "findings-project", kImmediate, optional_text,                                 \
     "The id of the project whose webhooks get the findings of the whole cluster.")                                    \
   X(bool, replaces_safekeepers, {true}, "replaces-safekeepers", kImmediate, flag,                                     \
     "Replace a safekeeper that has lost WAL automatically.")                                                          \
