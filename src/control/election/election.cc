@@ -226,7 +226,7 @@ Status maintain_etcd(state::Cluster& cluster) {
 
 // Stopping the node of etcd's own leader would hold up all commits for an election, so a drain moves that role too.
 Status leave_raft_leadership_if_draining(state::Cluster& cluster) {
-  // So does a disk that fills up or gets slow, but only once, because the other disks may be no better.
+  // A full or slow disk also moves etcd's leadership, but only once, because the other disks may be no better.
   static bool had_bad_disk = false;
   const bool has_bad_disk = own_election().slow_disk_checks >= 2 || node::measure_disk(cluster).is_full();
   const bool has_become_bad = !std::exchange(had_bad_disk, has_bad_disk) && has_bad_disk;

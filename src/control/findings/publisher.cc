@@ -54,7 +54,8 @@ Status Publisher::publish(const state::Cluster& cluster, Observations observed) 
     return sent;
   inspected_ = {};
   inspect_projects(cluster, observed.storage, Scope::kRunningProjects, inspected_);
-  // These last for seconds, and judge() finds what lasts longer.
+  // A failed agent is replaced within seconds, so this result would be outdated. judge() reports wakes that keep
+  // failing.
   std::erase_if(inspected_.list, [](const Finding& each) { return each.id == "endpoint_failed"; });
   inspected_at_ = Announcements::Clock::now();
   return sent;
