@@ -94,7 +94,7 @@ int main(int argc, char** argv) {
   block_stop_signals();
   raise_descriptor_limit();
   ::umask(0077);  // Other users must not be able to read this daemon's files.
-  std::string listen = "127.0.0.1:50051", listen_http;
+  std::string listen = "127.0.0.1:7470", listen_http;
   ClusterIdentity cluster;
   std::string credentials;
   ProgramOptions app(

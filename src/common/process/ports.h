@@ -1,7 +1,8 @@
 // Finds out which process uses a TCP port on this machine.
 //
-// Some default ports lie in the kernel's ephemeral range, so an outgoing connection may hold one briefly or for its
-// whole lifetime. The functions therefore wait for a port that is in use, and errors name the process that holds it.
+// The default ports of endpoints lie in the kernel's ephemeral range, so an outgoing connection may hold one briefly or
+// for its whole lifetime. The functions therefore wait for a port that is in use, and errors name the process that
+// holds it.
 
 #pragma once
 

@@ -84,7 +84,8 @@ struct PageserverConfig {
 };
 
 struct BrokerConfig {
-  uint16_t port = 50051, http_port = 50052;
+  // The default port of a daemon must lie outside 32768 to 60999, where an outgoing connection could take it.
+  uint16_t port = 7470, http_port = 7471;
   std::optional<HostPort> advertised{};
   friend bool operator==(const BrokerConfig&, const BrokerConfig&) = default;
 };

@@ -88,7 +88,11 @@ TEST(Config, SupersededMovesRecordEveryPageserverExceptTheOwner) {
 
 TEST(Config, APortOfTheClusterHasAName) {
   EXPECT_EQ(port_owner(sample(), 7677), "safekeeper 2's HTTP");
-  EXPECT_EQ(port_owner(sample(), 50051), "the storage broker");
+  EXPECT_EQ(port_owner(sample(), 7470), "the storage broker");
+  const ClusterConfig defaults = sample();
+  // Linux gives these ports to outgoing connections.
+  for (uint16_t port = 32768; port <= 60999; ++port)
+    ASSERT_EQ(port_owner(defaults, port), port_owner(defaults, 1)) << port;
   EXPECT_EQ(port_owner(sample(), 1), std::nullopt);
 }
 

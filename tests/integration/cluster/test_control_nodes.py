@@ -46,7 +46,7 @@ def stored_text(host):
 
 
 def broker_status(host):
-    return json.loads(host.run("curl", "--silent", "--header", "Host: localhost", f"http://{host.address}:50052/v1/status").stdout)
+    return json.loads(host.run("curl", "--silent", "--header", "Host: localhost", f"http://{host.address}:7471/v1/status").stdout)
 
 
 def signal_control(host, number):

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.cold, pytest.mark.long]
 
 # The patterns match the command lines. The agent helium_node is not listed, because systemd restarts it.
 DAEMONS = ["/safekeeper ", "/pageserver ", "/storage_broker", "^[^ ]*etcd ", "/helium_control", "/helium_proxy", "/compute_ctl"]
-PORTS = {"relay": 7491, "etcd": 7493, "control plane": 7481, "broker": 50051, "pages": 64000}
+PORTS = {"relay": 7491, "etcd": 7493, "control plane": 7481, "broker": 7470, "pages": 64000}
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
 
 JOIN = ("node", "join", "a", "--token-file", "token")
-DIRECT = ("psql", "-XAt", "-h", "127.0.0.1", "-p", "55432", "-U", "cloud_admin", "postgres", "-c")
+DIRECT = ("psql", "-XAt", "-h", "127.0.0.1", "-p", "15432", "-U", "cloud_admin", "postgres", "-c")
 
 
 def states_of_endpoints(cluster):
@@ -47,7 +47,7 @@ def cluster():
             cluster.main = cluster.api.project()
             cluster.main.sql("CREATE TABLE t AS SELECT 1 AS x")
             cluster.api("POST", cluster.main.endpoint + "/suspend")
-            cluster.helium("endpoint", "set", cluster.main.endpoint_id, "--pg-port", "55432", "--http-port", "55433")
+            cluster.helium("endpoint", "set", cluster.main.endpoint_id, "--pg-port", "15432", "--http-port", "15433")
             cluster.api("POST", cluster.main.endpoint + "/start")
             cluster.enable()
             cluster.states_after_enable = states_of_endpoints(cluster)
@@ -139,7 +139,7 @@ def test_enable_keeps_the_data_and_the_addresses_of_running_endpoints(cluster):
     assert cluster.states_after_enable == {cluster.main.endpoint_id: "running"}
     assert cluster.main.sql("SELECT x FROM t LIMIT 1") == 1
     assert cluster.host.run(PG_BIN / DIRECT[0], *DIRECT[1:], "SELECT 7").stdout == "7\n"
-    for port in (55432, 55433):
+    for port in (15432, 15433):
         pytest.raises(ConnectionRefusedError, socket.create_connection, (cluster.host.address, port))
     assert "now node 'a'" in cluster.helium("cluster", "enable", "--address", "a")
     assert "other machines cannot reach 'localhost'" in cluster.expect_error("cluster", "enable", "--address", "localhost")

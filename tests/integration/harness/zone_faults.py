@@ -15,7 +15,7 @@ from harness.nodes import virtual_hosts
 from harness.zones import ThreeZones
 
 CLOCK_JUMPS_S = [-600, -90, -30, 30, 90, 600]  # S3 refuses requests whose time is more than 15 minutes off.
-PORTS = {"wal": "5454-5470", "safekeeper_api": "7676-7690", "pages": "64000-64010", "pageserver_api": "9898-9910", "broker": "50051",
+PORTS = {"wal": "5454-5470", "safekeeper_api": "7676-7690", "pages": "64000-64010", "pageserver_api": "9898-9910", "broker": "7470",
          "control": "7481", "node": "7490", "relay": "7491", "etcd": "7493"}
 PID_FILES = {"postmaster": "endpoints/*/pgdata/postmaster.pid", "agent": "endpoints/*/*.pid", "safekeeper": "safekeepers/*/*.pid",
              "pageserver": "pageserver_*/*.pid", "control": "control.pid", "proxy": "proxy.pid", "relay": "relay.pid",
