@@ -2,9 +2,8 @@
 
 #include <charconv>
 #include <fmt/format.h>
-#include "common/io/durable_file.h"
-#include "common/io/fd.h"
 #include "common/io/entry_names.h"
+#include "common/process/process_stat.h"
 
 namespace helium::process {
 
@@ -19,10 +18,8 @@ std::chrono::milliseconds hang_timeout() {
 ProcessState read_process_state(pid_t pid) {
   ProcessState highest = ProcessState::kSleeping;
   for (const std::string& thread : entry_names(fmt::format("/proc/{}/task", pid))) {
-    const std::string stat = read_text_file(fmt::format("/proc/{}/task/{}/stat", pid, thread)).value_or("");
-    const size_t command_end = stat.rfind(") ");
-    const size_t index = command_end == stat.npos ? stat.npos : std::string_view("SRDT").find(stat[command_end + 2]);
-    if (index != stat.npos) highest = std::max(highest, static_cast<ProcessState>(index));
+    const size_t index = std::string_view("SRDT").find(read_stat(pid, std::stoi(thread)).value_or(ProcessStat()).state);
+    if (index != std::string_view::npos) highest = std::max(highest, static_cast<ProcessState>(index));
   }
   return highest;
 }

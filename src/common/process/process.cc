@@ -29,6 +29,7 @@
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "common/base/threads/blocking_check.h"
+#include "common/process/process_stat.h"
 
 namespace helium::process {
 namespace {
@@ -37,50 +38,6 @@ namespace fs = std::filesystem;
 
 constexpr Timeout kExitTimeout = std::chrono::seconds(10);
 constexpr size_t kPidFileBytesMax = 4096;
-
-struct ProcessStat {
-  char state = '?';
-  uint64_t flags = 0;
-  uint64_t threads = 0;
-  uint64_t start_ticks = 0;
-
-  // The main thread can be a zombie while other threads are still exiting. The ports are free only after the last one.
-  bool has_ended() const { return (state == 'Z' || state == 'X') && threads <= 1; }
-  bool is_exiting() const {
-    constexpr uint64_t kExiting = 0x4;  // PF_EXITING in the kernel's sched.h.
-    return (flags & kExiting) != 0;
-  }
-};
-
-// Parses /proc/PID/stat: "PID (name) STATE …". The name may contain anything, so fields are counted from the last ')'.
-std::optional<ProcessStat> read_stat(pid_t pid) {
-  const Result<std::string> text = read_text_file(fmt::format("/proc/{}/stat", pid));
-  if (!text) return std::nullopt;
-  const size_t name_end = text->rfind(')');
-  if (name_end == std::string::npos) return std::nullopt;
-  std::vector<std::string_view> fields;  // fields[0] is field 3 in proc(5), the state.
-  std::string_view remaining = std::string_view(*text).substr(name_end + 1);
-  while (!remaining.empty()) {
-    const size_t begin = remaining.find_first_not_of(" \n");
-    if (begin == std::string_view::npos) break;
-    const size_t end = std::min(remaining.find_first_of(" \n", begin), remaining.size());
-    fields.push_back(remaining.substr(begin, end - begin));
-    remaining.remove_prefix(end);
-  }
-  constexpr size_t kFlagsField = 9 - 3;
-  constexpr size_t kThreadsField = 20 - 3;
-  constexpr size_t kStartTimeField = 22 - 3;
-  if (fields.size() <= kStartTimeField) return std::nullopt;
-  ProcessStat stat;
-  stat.state = fields[0][0];
-  const auto read_number = [&](size_t field, uint64_t& value) {
-    std::from_chars(fields[field].data(), fields[field].data() + fields[field].size(), value);
-  };
-  read_number(kFlagsField, stat.flags);
-  read_number(kThreadsField, stat.threads);
-  read_number(kStartTimeField, stat.start_ticks);
-  return stat;
-}
 
 // Returns true if /proc/PID/status shows a pending SIGKILL.
 bool is_being_killed(pid_t pid) {

@@ -22,24 +22,9 @@
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
+#include "common/process/process_stat.h"
 
 namespace helium::agent {
-namespace {
-
-std::optional<pid_t> parent_of(const char* pid_text) {
-  const Result<std::string> stat = read_text_file(fmt::format("/proc/{}/stat", pid_text));
-  if (!stat) return {};
-  // The format is "pid (command) state ppid …". The command may contain any character, so parse from the last
-  // parenthesis.
-  const size_t close = stat->rfind(')');
-  if (close == std::string::npos || close + 4 >= stat->size()) return {};
-  pid_t parent = 0;
-  const char* from = stat->data() + close + 4;
-  if (std::from_chars(from, stat->data() + stat->size(), parent).ec != std::errc()) return {};
-  return parent;
-}
-
-}  // namespace
 
 Result<Fd> open_library() {
   std::error_code error;
@@ -127,10 +112,10 @@ std::vector<pid_t> children_of(pid_t parent) {
   if (processes == nullptr) return children;
   while (const dirent* entry = ::readdir(processes)) {
     if (entry->d_name[0] < '1' || entry->d_name[0] > '9') continue;
-    if (parent_of(entry->d_name) != parent) continue;
     pid_t pid = 0;
     std::from_chars(entry->d_name, entry->d_name + std::strlen(entry->d_name), pid);
-    if (pid > 1) children.push_back(pid);
+    const std::optional<process::ProcessStat> stat = process::read_stat(pid);
+    if (pid > 1 && stat && std::cmp_equal(stat->parent, parent)) children.push_back(pid);
   }
   ::closedir(processes);
   return children;
