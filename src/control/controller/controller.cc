@@ -269,7 +269,7 @@ Status Controller::commit(state::Cluster& cluster, const std::vector<placement::
       job->second->stop.request_stop();
     descriptions.push_back(describe_move(cluster.config, move));
   }
-  HELIUM_TRY(moves.size() == 1 ? commit_move(cluster, moves[0]) : commit_failovers(cluster, moves));
+  HELIUM_TRY(commit_moves(cluster, moves));
   for (const std::string& each : descriptions) log::info("placement has changed", {{"move", each}});
   for (const placement::Move& move : moves) {
     history_.record(move, monotonic_now(), policy);

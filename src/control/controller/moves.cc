@@ -118,20 +118,18 @@ Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const 
 
 }  // namespace
 
-Status commit_move(state::Cluster& cluster, const Move& move) {
-  const auto apply = [&](state::ClusterConfig&) { return apply_to_state(cluster, move); };
-  HELIUM_TRY(move.tenant.is_valid() ? cluster.update(move.tenant, apply) : cluster.update(apply));
+Status commit_moves(state::Cluster& cluster, const std::vector<Move>& moves) {
+  const auto apply = [&](state::ClusterConfig&) -> Status {
+    for (const Move& each : moves) HELIUM_TRY(apply_to_state(cluster, each));
+    return {};
+  };
+  const Move& move = moves.front();
+  HELIUM_TRY(move.tenant.is_valid() ? cluster.update(moves.size() == 1 ? move.tenant : TenantId(), apply)
+                                    : cluster.update(apply));
   if (move.kind == MoveKind::kReplaceSafekeeper)
     log::warn("a safekeeper has lost WAL and is being replaced", {{"old", move.from}, {"new", move.to}});
   const bool changes_safekeepers = move.kind == MoveKind::kAddSafekeeper || move.kind == MoveKind::kRetireSafekeeper;
   return changes_safekeepers ? state::publish_trust(cluster) : Status();
-}
-
-Status commit_failovers(state::Cluster& cluster, const std::vector<Move>& moves) {
-  return cluster.update(TenantId(), [&](state::ClusterConfig&) -> Status {
-    for (const Move& each : moves) HELIUM_TRY(apply_to_state(cluster, each));
-    return {};
-  });
 }
 
 Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, const Move& move, const Survey& survey,

@@ -13,11 +13,10 @@
 
 namespace helium::controller {
 
-// Commits a move that is not a request. It stores a move that takes time, and performs one that only changes the state.
-// Returns kExists, and changes nothing, if the state no longer allows the move.
-Status commit_move(state::Cluster& cluster, const placement::Move& move);
-// Stores the failovers of several tenants in one commit, or none of them.
-Status commit_failovers(state::Cluster& cluster, const std::vector<placement::Move>& moves);
+// Commits moves that are not requests. It stores a move that takes time, and performs one that only changes the state.
+// Returns kExists, and changes nothing, if the state no longer allows one of them.
+// Only failovers may share a commit.
+Status commit_moves(state::Cluster& cluster, const std::vector<placement::Move>& moves);
 
 // Performs a stored move or a request. For a change of members, it returns the final membership. A request on `stop`
 // ends a move that has been superseded. `survey` is the one on which a request was planned.

@@ -225,7 +225,7 @@ Status maintain_etcd(state::Cluster& cluster) {
 }
 
 // Stopping the node of etcd's own leader would hold up all commits for an election, so a drain moves that role too.
-Status leave_raft_leadership_if_draining(state::Cluster& cluster) {
+Status leave_raft_leadership_if_unfit(state::Cluster& cluster) {
   // A full or slow disk also moves etcd's leadership, but only once, because the other disks may be no better.
   static bool had_bad_disk = false;
   const bool has_bad_disk = own_election().slow_disk_checks >= 2 || node::measure_disk(cluster).is_full();
@@ -249,7 +249,7 @@ Status start_election_threads() {
   HELIUM_ASSIGN(state::Cluster drained, state::Cluster::open());
   HELIUM_TRY(start_detached([cluster = std::move(drained)]() mutable {
     // A transfer that fails holds up commits, so it is not repeated soon.
-    while (true) std::this_thread::sleep_for(leave_raft_leadership_if_draining(cluster) ? 500ms : 10'000ms);
+    while (true) std::this_thread::sleep_for(leave_raft_leadership_if_unfit(cluster) ? 500ms : 10'000ms);
   }));
   return start_detached([cluster = std::move(maintained)]() mutable {
     for (bool was_working = true;; std::this_thread::sleep_for(1s)) {
