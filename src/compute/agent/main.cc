@@ -44,6 +44,7 @@
 #include "compute/agent/sandbox/disk_image.h"
 #include "compute/vfs/warm_start/saved_cache.h"
 #include "common/base/text/program_options.h"
+#include "compute/agent/server/lease_timer.h"
 
 namespace helium::agent {
 namespace {
@@ -230,7 +231,7 @@ Status enter_sandbox(int credentials_fd) {
 
 Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
                 bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits, const SizeOptions& size,
-                const SandboxOptions& sandbox, int credentials_fd) {
+                const SandboxOptions& sandbox, int credentials_fd, bool needs_lease) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd cancel_pipe;
@@ -270,6 +271,8 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   log::limit_waits_for_disk();
+  LeaseTimer lease_timer(sandbox.endpoint_id, spec.mode == EndpointMode::kPrimary);
+  if (!spec.pg_address.host.empty()) HELIUM_TRY(lease_timer.start(needs_lease));
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
   SuspendController suspend_controller(compute, size.spec_digest);
   const DatabaseChecks database_checks(compute, suspend_controller.session());
@@ -316,7 +319,7 @@ int main(int argc, char** argv) {
   helium::ProgramOptions app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
   app.add_version("compute_ctl " HELIUM_VERSION);
   std::string endpoint_dir, credentials, primary_lock;
-  bool check_only = false, takes_over = false;
+  bool check_only = false, takes_over = false, needs_lease = false;
   const helium::ProgramOption dir = app.add_option("--endpoint-dir", endpoint_dir,
                                                    "Directory of the endpoint. It must contain "
                                                    "endpoint.json.");
@@ -356,7 +359,9 @@ int main(int argc, char** argv) {
   app.add_option("--sandbox-disk-bytes", sandbox.disk_bytes, "Run the endpoint in a sandbox with a disk of this size.")
       .needs(limit_file);
   app.add_option("--sandbox-addresses", sandbox.addresses_file, "File with the addresses that the sandbox may reach.");
-  app.add_option("--endpoint-id", sandbox.endpoint_id, "The id under which the sandbox reaches the relay.");
+  app.add_option("--endpoint-id", sandbox.endpoint_id, "The id under which the agent reaches the relay.");
+  app.add_flag("--needs-lease", needs_lease,
+               "End an endpoint with a TCP port unless the relay confirms the node's lease.");
   app.add_option("--in-sandbox", credentials_fd,
                  "The supervisor of a sandbox passes the descriptor of the credentials here.");
   app.add_flag("--check-sandbox", checks_sandbox,
@@ -375,5 +380,5 @@ int main(int argc, char** argv) {
   if (check_only) return report_outcome(helium::agent::check_spec());
   if (checks_sandbox) return report_outcome(helium::agent::check_sandbox(endpoint_dir));
   return report_outcome(helium::agent::run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits,
-                                           size, sandbox, credentials_fd));
+                                           size, sandbox, credentials_fd, needs_lease));
 }

@@ -6,10 +6,7 @@
 #include <utility>
 
 #include "common/base/log.h"
-#include "common/base/text/json.h"
-#include "common/http/client.h"
 #include "common/state/endpoint.h"
-#include "node/daemons/front.h"
 #include "node/daemons/lease.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/compute_host.h"
@@ -19,7 +16,6 @@
 #include "node/endpoints/saved_assignments.h"
 #include "common/io/untrusted_file.h"
 #include "node/daemons/node_messages.h"
-#include "common/wire/route.h"
 
 namespace helium::node {
 namespace {
@@ -30,14 +26,6 @@ constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
 Mutex running_mutex;
 std::vector<state::Endpoint> running_at_last_tick GUARDED_BY(running_mutex);
 std::map<std::string, wire::EndpointHealth> health_by_endpoint GUARDED_BY(running_mutex);
-
-bool lacks_lease(const state::ClusterDir& cluster) {
-  if (!needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
-  const Result<std::string> body =
-      http::expect_ok(http::request(relay_daemon(cluster).status, "GET", "/v1/status", "", std::chrono::seconds(1)));
-  nlohmann::json status = try_parse_json(body.value_or(""));
-  return !status.is_object() || status["may_serve"] == false;
-}
 
 void remove_old_ended_assignments(const state::ClusterDir& cluster, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
@@ -74,8 +62,9 @@ void ComputeMaintenance::tick(const state::ClusterDir& cluster) {
   for (const std::string& name : names) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) {
       remove_launch_marker(cluster, name);
-      // An agent that was killed has left its heartbeat file.
-      if (before.contains(name) && must_resume_subscriptions(cluster, name) &&
+      // An agent that was killed, for example by its LeaseTimer, has left its heartbeat file.
+      if (before.contains(name) &&
+          (needs_lease(cluster.config.nodes, cluster.config.own_node) || must_resume_subscriptions(cluster, name)) &&
           ::access((cluster.endpoint_files(name).dir / wire::kHeartbeatFile).c_str(), F_OK) == 0)
         report_unordered_exit();
       continue;
@@ -110,40 +99,15 @@ void ComputeMaintenance::tick(const state::ClusterDir& cluster) {
   sweep_.on_scanned(all.size());
 }
 
-void watch_running_endpoints(const state::ClusterDir& cluster) {
-  static unsigned checks_without_lease = 0;
-  static auto leased_at = std::chrono::steady_clock::now();
-  // A launch can be earlier than its route, so only a change of the route counts.
-  static std::set<std::string> routed_here;
-  const std::set<std::string> routed_before = std::exchange(routed_here, {});
+void read_heartbeats(const state::ClusterDir& cluster) {
   MutexLock lock(running_mutex);
   const std::vector<state::Endpoint> running = running_at_last_tick;
   lock.unlock();
-  const auto has_port = [](const state::Endpoint& each) { return each.pg_port != 0; };
-  checks_without_lease = std::ranges::any_of(running, has_port) && lacks_lease(cluster) ? checks_without_lease + 1 : 0;
-  const auto now = std::chrono::steady_clock::now();
-  if (checks_without_lease == 0) leased_at = now;
-  const auto must_end = [&](const state::Endpoint& each) {
-    // A replica is allowed to lag, so it gets more time.
-    if (checks_without_lease > 1 &&
-        now - leased_at >= (each.is_primary() ? kPortsClosedAfter - std::chrono::seconds(1) : std::chrono::seconds(60)))
-      return true;
-    if (!needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
-    const auto route =
-        wire::parse_route(read_text_file(cluster.dir() / wire::kRoutesDir / (each.id() + ".json")).value_or(""));
-    if (route && route->node == cluster.config.own_node) routed_here.insert(each.name);
-    return route && route->node != cluster.config.own_node && routed_before.contains(each.name);
-  };
   std::map<std::string, wire::EndpointHealth> healths;
   for (const state::Endpoint& endpoint : running) {
-    const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
-    if (has_port(endpoint) && must_end(endpoint) && process::signal_daemon(files.pid_file, SIGKILL)) {
-      log::info("stopped an endpoint with a TCP port, because it has moved or the node has no lease",
-                {{"endpoint", endpoint.name}});
-      report_unordered_exit();
-    }
     const std::string text =
-        read_untrusted_file(files.dir / wire::kHeartbeatFile, wire::kHeartbeatBytesMax).value_or("");
+        read_untrusted_file(cluster.endpoint_files(endpoint.name).dir / wire::kHeartbeatFile, wire::kHeartbeatBytesMax)
+            .value_or("");
     if (text.empty()) continue;
     if (const auto health = decode_message<wire::EndpointHealth>(text)) healths[endpoint.name] = *health;
   }

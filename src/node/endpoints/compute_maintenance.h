@@ -32,13 +32,9 @@ class ComputeMaintenance {
   SlowScan full_check_{std::chrono::seconds(0)}, sweep_{std::chrono::minutes(10)};
 };
 
-// The clients of an endpoint's own TCP port bypass the relay. A node kills such a PostgreSQL within this time after its
-// lease has ended, or its route has changed.
-inline constexpr std::chrono::seconds kPortsClosedAfter{8};
-
-// Reads the heartbeats of the running agents, and ends the endpoints with a TCP port if the node has no lease. It
-// writes no file and takes no lock, so it works while the disk hangs. Call it once a second, from one thread.
-void watch_running_endpoints(const state::ClusterDir& cluster);
+// Reads the heartbeats of the running agents. It writes no file, so it works while the disk hangs. Call it once a
+// second.
+void read_heartbeats(const state::ClusterDir& cluster);
 // Returns NodeReport::endpoints as of that function's last call. Thread safe.
 std::map<std::string, wire::EndpointHealth> reported_endpoint_health();
 

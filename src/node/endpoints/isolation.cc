@@ -119,8 +119,7 @@ Result<std::vector<std::string>> sandbox_flags(const state::ClusterDir& cluster,
   const uint64_t disk_bytes = choose_disk_bytes(cluster, dir, units.max);
   HELIUM_TRY(make_space_for_disk(cluster, endpoint, disk_bytes, units.min));
   return std::vector{fmt::format("--sandbox-disk-bytes={}", disk_bytes),
-                     "--sandbox-addresses=" + (cluster.dir() / sandbox::kAddressesFile).string(),
-                     "--endpoint-id=" + endpoint.id()};
+                     "--sandbox-addresses=" + (cluster.dir() / sandbox::kAddressesFile).string()};
 }
 
 void unmount_sandbox(const std::filesystem::path& endpoint_dir) {

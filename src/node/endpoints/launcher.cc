@@ -18,6 +18,7 @@
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
 #include "node/endpoints/old_primaries.h"
+#include "node/daemons/lease.h"
 
 namespace helium::node {
 
@@ -87,6 +88,8 @@ Result<LaunchedCompute> spawn_agent(const state::ClusterDir& cluster, const stat
       endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.dir)));
+  argv.push_back("--endpoint-id=" + endpoint.id());
+  if (needs_lease(cluster.config.nodes, cluster.config.own_node)) argv.push_back("--needs-lease");
   add_primary_lock(cluster, endpoint, argv);
   HELIUM_ASSIGN(const std::vector<std::string> isolation, sandbox_flags(cluster, endpoint));
   argv.insert(argv.end(), isolation.begin(), isolation.end());

@@ -17,6 +17,7 @@ inline bool is_permitted(const auth::Claims& claims, const std::optional<state::
                          const wire::RelayRequest& request) {
   using enum wire::RelayKind;
   if (claims.role == auth::Role::kControl) return request.kind == kPostgres || request.kind == kAgentHttp;
+  if (request.kind == kMayServe) return false;
   if (wire::is_between_agents(request.kind)) return claims.role == auth::Role::kNode && sender;
   if (claims.role != auth::Role::kNode || !sender || !sender->has_role(state::NodeRole::kProxy)) return false;
   return request.kind != kAgentHttp && request.kind != kReady && (request.kind != kPostgres || !request.link.empty());

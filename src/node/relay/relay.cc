@@ -78,7 +78,7 @@ void Relay::check_for_lost_lease() {
 void Relay::serve_proxy(Fd socket) {
   auth::Channel client(std::move(socket));
   const Result<wire::RelayRequest> request = receive_request(client, kFirstRequestTimeout);
-  if (!request || wire::is_between_agents(request->kind)) return;
+  if (!request || wire::is_between_agents(request->kind) || request->kind == wire::RelayKind::kMayServe) return;
   if (wire::is_stream(request->kind)) {
     if (is_permitted({.role = auth::Role::kNode}, nodes_.find(nodes_.own()), *request))
       serve_stream(client, *request, Origin::kOwnProxy);
@@ -90,6 +90,7 @@ void Relay::serve_proxy(Fd socket) {
 void Relay::serve_agent(Fd socket) {
   auth::Channel client(std::move(socket));
   const Result<wire::RelayRequest> request = receive_request(client, kFirstRequestTimeout);
+  if (request && request->kind == wire::RelayKind::kMayServe) respond(client, check_may_serve(request->id));
   if (request && wire::is_between_agents(request->kind)) serve_between_agents(client, *request, nodes_.own());
 }
 

@@ -57,6 +57,7 @@ class Relay {
 
   // These functions are in relay_agents.cc. `sender` is the node of the agent that has made the request.
   void serve_between_agents(auth::Channel& client, wire::RelayRequest request, state::NodeId sender);
+  wire::RelayResponse check_may_serve(const std::string& id) const;
   Result<wire::Route> route_for_agent(const wire::RelayRequest& request, state::NodeId sender) const;
 
   // These functions are in relay_calls.cc.

@@ -1,4 +1,4 @@
-// The requests with which the agents of a primary and of its standbys reach each other. A connection carries one.
+// The requests of the agents. A connection carries one.
 
 #include <array>
 #include <optional>
@@ -67,6 +67,15 @@ void Relay::serve_between_agents(auth::Channel& client, wire::RelayRequest reque
                                                              : request_agent_status(nodes_.find(route->node), request));
   }
   forward_stream(client, request, {request.id, route->dir, route->node}, Origin::kPeer);
+}
+
+wire::RelayResponse Relay::check_may_serve(const std::string& id) const {
+  if (!node::needs_lease(nodes_.all(), nodes_.own())) return {wire::RelayStatus::kNotFound, "the node needs no lease"};
+  if (!lease_.may_serve()) return {wire::RelayStatus::kUnavailable, "the node has no lease"};
+  const Result<StoredRoute> stored = read_route(id);
+  if (!stored || stored->route.node != nodes_.own())
+    return {wire::RelayStatus::kOutdated, "the endpoint is not routed to this node"};
+  return {wire::RelayStatus::kOk};
 }
 
 }  // namespace helium::relay

@@ -116,7 +116,7 @@ std::vector<PeriodicTask> add_compute_routes(http::Server& server, state::Cluste
     if (const auto cluster = service->current_cluster()) node::delete_removed_endpoints(*cluster);
   });
   tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval, [service] {
-    if (const auto cluster = service->current_cluster()) node::watch_running_endpoints(*cluster);
+    if (const auto cluster = service->current_cluster()) node::read_heartbeats(*cluster);
   });
   return tasks;
 }

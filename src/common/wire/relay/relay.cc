@@ -8,9 +8,9 @@ namespace helium::wire {
 namespace {
 
 // Both lists are in the order of their enumerations.
-constexpr std::array<std::string_view, 13> kRelayKindNames{
+constexpr std::array<std::string_view, 14> kRelayKindNames{
     "link",       "postgres",   "agent_http", "peer_postgres", "wake_socket", "console_socket", "confirm_route",
-    "saved_role", "claims_key", "wake",       "peer_status",   "cancel",      "ready"};
+    "saved_role", "claims_key", "wake",       "peer_status",   "cancel",      "ready",          "may_serve"};
 constexpr std::array<std::string_view, 5> kRelayStatusNames{"ok", "not_found", "outdated", "unavailable", "refused"};
 
 std::string relay_frame(const nlohmann::json& message) {

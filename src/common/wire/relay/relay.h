@@ -5,6 +5,7 @@
 
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -23,6 +24,9 @@ inline constexpr const char* kAgentsRelaySocket = ".relay.sock";
 // and its own id.
 inline constexpr std::string_view kRelayedAgentPrefix = "relay/";
 inline constexpr size_t kRelayMessageBytes = 16 << 10;
+// The clients of an endpoint's own TCP port bypass the relay. Such a primary has ended this long after its node's
+// lease, or after its node has stored a route that names another node.
+inline constexpr std::chrono::seconds kPortsClosedAfter{8};
 
 enum class RelayKind {
   // After one of these requests, the connection carries the bytes of another socket.
@@ -40,6 +44,7 @@ enum class RelayKind {
   kPeerStatus,
   kCancel,
   kReady,
+  kMayServe,
 };
 inline bool is_stream(RelayKind kind) { return kind <= RelayKind::kConsoleSocket; }
 // Returns true for the requests with which an agent reaches another endpoint of its timeline.

@@ -27,10 +27,7 @@ Result<Fd> send_relay_frame(const std::string& frame, Timeout timeout) {
   return socket;
 }
 
-Result<RelayExchange> send_to_relay(const HostPort& api, wire::RelayRequest request, Timeout timeout) {
-  const std::string ids = api.host.substr(wire::kRelayedAgentPrefix.size());
-  request.argument = ids.substr(0, ids.find('/'));
-  request.id = ids.substr(ids.find('/') + 1);
+Result<RelayExchange> send_to_relay(const wire::RelayRequest& request, Timeout timeout) {
   HELIUM_ASSIGN(Fd socket, send_relay_frame(wire::encode_relay_request(request), timeout));
   set_recv_timeout(socket, timeout);
   uint32_t length = 0;
@@ -43,12 +40,24 @@ Result<RelayExchange> send_to_relay(const HostPort& api, wire::RelayRequest requ
   return RelayExchange{std::move(socket), std::move(response)};
 }
 
+Result<RelayExchange> send_to_peer(const HostPort& api, wire::RelayRequest request, Timeout timeout) {
+  const std::string ids = api.host.substr(wire::kRelayedAgentPrefix.size());
+  request.argument = ids.substr(0, ids.find('/'));
+  request.id = ids.substr(ids.find('/') + 1);
+  return send_to_relay(request, timeout);
+}
+
 }  // namespace
+
+wire::RelayResponse call_relay(const wire::RelayRequest& request, Timeout timeout) {
+  const Result<RelayExchange> exchange = send_to_relay(request, timeout);
+  return exchange ? exchange->response : wire::RelayResponse{wire::RelayStatus::kUnavailable, exchange.error().message};
+}
 
 bool is_relayed(const HostPort& api) { return api.host.starts_with(wire::kRelayedAgentPrefix); }
 
 Result<std::string> fetch_relayed_status(const HostPort& api, Timeout timeout) {
-  HELIUM_ASSIGN(const RelayExchange exchange, send_to_relay(api, {.kind = wire::RelayKind::kPeerStatus}, timeout));
+  HELIUM_ASSIGN(const RelayExchange exchange, send_to_peer(api, {.kind = wire::RelayKind::kPeerStatus}, timeout));
   if (exchange.response.is_ok()) return exchange.response.body;
   const bool is_silent = exchange.response.status == wire::RelayStatus::kUnavailable;
   return fail(is_silent ? ErrorCode::kTimeout : ErrorCode::kUnavailable, exchange.response.body);
@@ -56,7 +65,7 @@ Result<std::string> fetch_relayed_status(const HostPort& api, Timeout timeout) {
 
 Result<Fd> connect_to_relayed_postgres(const HostPort& api, uint16_t pg_port, Timeout timeout) {
   HELIUM_ASSIGN(RelayExchange exchange,
-                send_to_relay(api, {.kind = wire::RelayKind::kPeerPostgres, .port = pg_port}, timeout));
+                send_to_peer(api, {.kind = wire::RelayKind::kPeerPostgres, .port = pg_port}, timeout));
   if (!exchange.response.is_ok()) return fail(ErrorCode::kUnavailable, exchange.response.body);
   return std::move(exchange.socket);
 }

@@ -6,8 +6,12 @@
 #include <string>
 
 #include "common/io/net.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::agent {
+
+// Sends a request to the relay itself. The status is kUnavailable if it does not respond.
+wire::RelayResponse call_relay(const wire::RelayRequest& request, Timeout timeout);
 
 // Returns true for an address in `primary_apis` or `standby_apis` that the following functions take.
 bool is_relayed(const HostPort& api);

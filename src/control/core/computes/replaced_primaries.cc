@@ -2,7 +2,7 @@
 
 #include <thread>
 #include "control/store/documents.h"
-#include "node/endpoints/compute_maintenance.h"
+#include "common/wire/relay/relay.h"
 
 namespace helium::control {
 namespace {
@@ -35,7 +35,7 @@ Result<std::vector<state::Document>> wait_for_replaced_primaries(const state::Cl
           ErrorCode::kUnavailable,
           fmt::format("the previous primary of branch '{}' may still serve reads", successor.branch_name),
           "Its lease ends when half of the control nodes and half of the safekeeper nodes respond. Run 'helium doctor'.");
-    if (had_port) std::this_thread::sleep_for(node::kPortsClosedAfter);
+    if (had_port) std::this_thread::sleep_for(wire::kPortsClosedAfter);
   }
   return std::vector<state::Document>{{kReplacedPrimariesKind, successor.branch_id}};
 }
