@@ -92,7 +92,6 @@ Status RouteFeed::start(state::Cluster& cluster) {
   {
     const MutexLock lock(mutex_);
     log_ = std::move(log);
-    removal_at_ = feed_time();
   }
   HELIUM_TRY(watch_leases(cluster));
   log_task_ = {Timeout(1), PeriodicTask::FirstRun::kImmediately, [this, events] {
@@ -182,10 +181,9 @@ bool RouteFeed::wait_for_node(state::NodeId node, Timeout timeout) {
   const uint64_t head = log_->head();
   for (const node::LeaseTime deadline = feed_time() + timeout; feed_time() < deadline;
        changed_.wait_for(lock, kRefusalRetryDelay)) {
-    // A removed node gets no lease once the grantors have the new list of nodes.
-    if (followers_.contains(node) ? follower(node).watch.is_complete(feed_time(), head, grantors_)
-                                  : feed_time() > removal_at_ + kWaitForOtherNode + node::kLeaseLostAfter)
-      return true;
+    const node::LeaseWatch& watch =
+        followers_.contains(node) ? follower(node).watch : removed_.try_emplace(node, feed_time()).first->second;
+    if (watch.is_complete(feed_time(), head, grantors_)) return true;
   }
   return false;
 }
@@ -193,14 +191,16 @@ bool RouteFeed::wait_for_node(state::NodeId node, Timeout timeout) {
 Status RouteFeed::watch_leases(state::Cluster& cluster) {
   std::vector<state::NodeConfig> nodes = cluster.config.nodes;
   std::erase_if(nodes, [](const state::NodeConfig& each) { return !node::runs_relay(each); });
+  std::map<state::NodeId, node::LeaseWatch> removed;
   {
     const MutexLock lock(mutex_);
-    if (std::erase_if(followers_, [&](const auto& each) { return cluster.config.find_node(each.first) == nullptr; }) >
-        0)
-      removal_at_ = feed_time();
+    std::erase_if(followers_, [&](const auto& each) { return cluster.config.find_node(each.first) == nullptr; });
+    removed = removed_;
     grantors_ = node::lease_grantors(cluster.config.nodes);
     for (const state::NodeConfig& each : nodes) follower(each.id).needs_lease = node::needs_lease(nodes, each.id);
   }
+  for (const auto& [id, watch] : removed)
+    if (cluster.config.find_node(id) == nullptr) request_refusals(cluster.config, watch, {id, node::kRemovalExclusion});
   control::ComputeNodeRecords records = control::load_compute_nodes(cluster);
   const std::set<state::NodeId> cut_off = find_cut_off_nodes(cluster.config, reports_.recent());
   for (const state::NodeConfig& each : nodes) {
@@ -241,17 +241,21 @@ void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& no
   }
   const state::ClusterConfig& config = cluster.config;
   const state::NodeConfig* const stored = config.find_node(node.id);
-  if (stored == nullptr || !stored->is_excluded) return;
+  if (stored != nullptr && stored->is_excluded) request_refusals(config, watch, {node.id, stored->exclusions});
+}
+
+void RouteFeed::request_refusals(const state::ClusterConfig& config, const node::LeaseWatch& watch,
+                                 const node::LeaseRequest& request) {
   const std::set<node::Grantor> grantors = node::lease_grantors(config.nodes);
-  if (watch.is_complete(now, UINT64_MAX, grantors)) return;
+  if (watch.is_complete(feed_time(), UINT64_MAX, grantors)) return;
   for (const node::Grantor& grantor : grantors) {
     if (watch.has_refusal_of(grantor)) continue;
     const state::NodeConfig& host = *config.find_node(grantor.second);
     const HostPort address{host.host,
                            grantor.first == state::NodeRole::kControl ? config.control.listen.http_port : host.port};
-    engine_.queue().submit_if_idle({"lease refusals"}, fmt::format("{} {}", node.id, to_string(address)),
-                                   std::bind_front(&RouteFeed::request_refusal, this, address, grantor,
-                                                   node::LeaseRequest{node.id, stored->exclusions}, watch.round()));
+    engine_.queue().submit_if_idle(
+        {"lease refusals"}, fmt::format("{} {}", request.node, to_string(address)),
+        std::bind_front(&RouteFeed::request_refusal, this, address, grantor, request, watch.round()));
   }
 }
 
@@ -264,7 +268,9 @@ void RouteFeed::request_refusal(const HostPort& address, node::Grantor grantor, 
     if (!response) return;
     if (!response->lost_in_ms) continue;  // The grantor is about to get the new state.
     const MutexLock lock(mutex_);
-    follower(request.node).watch.on_refusal(feed_time(), round, grantor, node::LeaseTime(*response->lost_in_ms));
+    node::LeaseWatch& watch =
+        request.exclusion == node::kRemovalExclusion ? removed_.at(request.node) : follower(request.node).watch;
+    watch.on_refusal(feed_time(), round, grantor, node::LeaseTime(*response->lost_in_ms));
     return changed_.notify_all();
   }
 }

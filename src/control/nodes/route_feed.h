@@ -50,6 +50,8 @@ class RouteFeed {
   Follower& follower(state::NodeId node) REQUIRES(mutex_);
   Status watch_leases(state::Cluster& cluster);
   void watch_lease(state::Cluster& cluster, const state::NodeConfig& node, bool has_failed, bool is_cut_off);
+  void request_refusals(const state::ClusterConfig& config, const node::LeaseWatch& watch,
+                        const node::LeaseRequest& request);
   void request_refusal(const HostPort& address, node::Grantor grantor, const node::LeaseRequest& request,
                        uint64_t round);
 
@@ -62,7 +64,7 @@ class RouteFeed {
   std::map<state::NodeId, Follower> followers_ GUARDED_BY(mutex_);
   node::LeaseTime watched_at_ GUARDED_BY(mutex_){0};
   std::set<node::Grantor> grantors_ GUARDED_BY(mutex_);
-  node::LeaseTime removal_at_ GUARDED_BY(mutex_){0};  // The last time at which a node may have been removed.
+  std::map<state::NodeId, node::LeaseWatch> removed_ GUARDED_BY(mutex_);  // Those for which somebody has waited.
   PeriodicTask log_task_;
 };
 

@@ -22,6 +22,8 @@ using LeaseTime = std::chrono::milliseconds;
 inline constexpr LeaseTime kLeaseDuration{4000};  // It is counted from the sending of the request.
 inline constexpr LeaseTime kLeaseLostAfter{5000};
 inline constexpr LeaseTime kExcludeAfter{5000};
+// The removal of a node counts as an exclusion with this number, which never ends.
+inline constexpr uint64_t kRemovalExclusion = UINT32_MAX;
 
 // Returns true if the node runs endpoints, and another node could replace them or change their routes.
 bool needs_lease(const std::vector<state::NodeConfig>& nodes, state::NodeId id);

@@ -11,6 +11,7 @@
 #include <functional>
 #include <map>
 #include <random>
+#include "node/daemons/lease_grantor.h"
 
 namespace helium::node {
 namespace {
@@ -181,6 +182,17 @@ TEST(NodeLease, TheOnlyNodeWithEndpointsAndControlNeedsNone) {
   nodes[1].roles.insert(kCompute);
   EXPECT_TRUE(needs_lease(nodes, 1));
   EXPECT_TRUE(needs_lease(nodes, 2));
+}
+
+TEST(LeaseGrantor, ConfirmsARemovalOnlyOnceItKnowsOfIt) {
+  std::vector<state::NodeConfig> nodes(1);
+  nodes[0].id = 2;
+  LeaseGrantor grantor;
+  EXPECT_FALSE(grantor.respond({2}, {}).is_granted);
+  EXPECT_TRUE(grantor.respond({2}, nodes).is_granted);
+  EXPECT_FALSE(grantor.respond({2, kRemovalExclusion}, nodes).lost_in_ms);
+  EXPECT_TRUE(grantor.respond({2, kRemovalExclusion}, {}).lost_in_ms);
+  EXPECT_FALSE(grantor.respond({2}, nodes).is_granted) << "another thread may still have the older list";
 }
 
 }  // namespace
