@@ -1,2 +1,1 @@
-find_package(OpenSSL REQUIRED)
-add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller LIBS OpenSSL::Crypto)
+add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller)

@@ -10,6 +10,7 @@
 #include "node/daemons/front.h"
 #include "control/core/endpoints/wake_failures.h"
 #include "control/core/computes/node_calls.h"
+#include "node/daemons/certificates.h"
 
 namespace helium::findings {
 
@@ -51,7 +52,7 @@ Findings judge(const state::Cluster& cluster, const Observations& observed, Scop
   }
   add_branch_findings(cluster, observed.storage, findings);
   add_backup_findings(cluster, observed.recovery_point, findings);
-  inspect_certificates(cluster, findings);
+  add_certificate_findings(own, node::find_expiring_certificates(cluster), findings);
   if (observed.nodes.has_leader && config.nodes.size() > 1)
     add_zone_loss_findings(config, observed.nodes, read_zone_loss_input(cluster), findings);
   return findings;

@@ -1,7 +1,5 @@
 #include "control/findings/inspections.h"
 
-#include <openssl/pem.h>
-#include <openssl/x509.h>
 #include "common/base/text/json.h"
 #include "common/process/ports.h"
 #include "control/clients/history_check.h"
@@ -13,7 +11,7 @@
 #include "control/store/branch_records.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/front.h"
-#include <openssl/err.h>
+#include "node/daemons/daemon_watch.h"
 
 namespace helium::findings {
 namespace {
@@ -25,7 +23,7 @@ void inspect_daemon(const node::Daemon& daemon, Findings& findings) {
     return daemon.id == "proxy" || daemon.id == "relay" ? KindId("proxy_unavailable") : other;
   };
   if (const std::optional<pid_t> pid = node::find_daemon(daemon)) {
-    if (!http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(5))))
+    if (!node::request_health(daemon, std::chrono::seconds(5)))
       return (void)findings.add(kind_or("daemon_failed"),
                                 fmt::format("{} is running but does not respond. Check its log '{}'.", daemon.name,
                                             daemon.files.log_file.string()));
@@ -144,32 +142,6 @@ void inspect_own_daemons(const state::Cluster& cluster, Findings& findings) {
   for (const node::Daemon& daemon : node::all_daemons(cluster)) inspect_daemon(daemon, findings);
   for (Finding& each : std::span(findings.list).subspan(before))
     each.node = name_of_node(cluster.config, cluster.config.own_node);
-}
-
-void inspect_certificates(const state::Cluster& cluster, Findings& findings) {
-  constexpr int kWarningDays = 14;
-  const fs::path etcd = state::etcd::member_dir(cluster.dir());
-  const std::string node = name_of_node(cluster.config, cluster.config.own_node);
-  for (const fs::path& path : {fs::path(cluster.config.proxy.tls_cert), cluster.dir() / "proxy/ca.crt", etcd / "ca.crt",
-                               etcd / "member.crt"}) {
-    const std::string text = read_text_file(path).value_or("");
-    if (text.empty()) continue;
-    const std::unique_ptr<BIO, decltype(&BIO_free)> input(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())),
-                                                          BIO_free);
-    const std::unique_ptr<X509, decltype(&X509_free)> certificate(
-        PEM_read_bio_X509(input.get(), nullptr, nullptr, nullptr), X509_free);
-    int days = 0, seconds = 0;
-    if (!certificate || ASN1_TIME_diff(&days, &seconds, nullptr, X509_get0_notAfter(certificate.get())) != 1 ||
-        days < 0 || seconds < 0)
-      findings.add("certificate_expired", fmt::format("the certificate '{}' has expired or is damaged", path.string()))
-          .node = node;
-    else if (days < kWarningDays)
-      findings
-          .add("certificate_expiring",
-               fmt::format("the certificate '{}' expires in less than {} days", path.string(), std::max(days + 1, 2)))
-          .node = node;
-  }
-  ERR_clear_error();
 }
 
 void inspect_projects(const state::Cluster& cluster, const clients::StorageHealth& storage, Scope scope,

@@ -9,7 +9,6 @@
 namespace helium::findings {
 
 void inspect_own_daemons(const state::Cluster& cluster, Findings& findings);
-void inspect_certificates(const state::Cluster& cluster, Findings& findings);
 
 // The leader and the console leave out the projects that sleep, so that their work does not grow with those.
 enum class Scope { kRunningProjects, kEverything };

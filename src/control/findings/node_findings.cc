@@ -128,7 +128,10 @@ void add_node_findings(const state::ClusterConfig& config, const controller::Nod
   for (const auto& [id, report] : overview.reports) {
     const std::string name = name_of_node(config, id);
     if (config.find_node(id) == nullptr) continue;
-    if (id != config.own_node) add_disk_findings(name, report.disk, findings);
+    if (id != config.own_node) {
+      add_disk_findings(name, report.disk, findings);
+      add_certificate_findings(name, report.expiring_certificates, findings);
+    }
     add_report_findings(name, report, skips_own_daemons && id == config.own_node, findings);
     add_link_findings(config, overview.reports, id, findings);
   }
@@ -181,6 +184,17 @@ void add_progress_findings(const state::ClusterConfig& config, const state::Endp
         fmt::format("the oldest unfrozen transaction or multixact id has the age {}", health.transaction_id_age));
   if (health.slot_wal_bytes > 0)
     add("slot_holds_wal", fmt::format("a replication slot holds back {} of WAL", format_size(health.slot_wal_bytes)));
+}
+
+void add_certificate_findings(const std::string& node, const std::map<std::string, int>& expiring, Findings& findings) {
+  for (const auto& [path, days] : expiring) {
+    const std::string name = fmt::format("the certificate '{}' on node '{}'", path, node);
+    if (days < 0)
+      findings.add("certificate_expired", name + " has expired or is damaged").node = node;
+    else
+      findings.add("certificate_expiring", fmt::format("{} expires in less than {} days", name, std::max(days + 1, 2)))
+          .node = node;
+  }
 }
 
 }  // namespace helium::findings

@@ -18,4 +18,7 @@ void add_progress_findings(const state::ClusterConfig& config, const state::Endp
 // Returns an empty string for a node that has been removed.
 std::string name_of_node(const state::ClusterConfig& config, state::NodeId id);
 
+// `expiring` is a result of node::find_expiring_certificates().
+void add_certificate_findings(const std::string& node, const std::map<std::string, int>& expiring, Findings& findings);
+
 }  // namespace helium::findings

@@ -23,14 +23,18 @@ bool DaemonWatch::is_overloaded(pid_t pid) {
   return now - std::exchange(processor_time_, now) > Timeout(20) && load > 2.0 * std::thread::hardware_concurrency();
 }
 
-Status DaemonWatch::check() {
+Result<http::Response> request_health(const Daemon& daemon, Timeout timeout) {
   // etcd's /health would also fail for a healthy member without a majority.
-  const Result<http::Response> response =
-      daemon_.id == kEtcdId
-          ? http::request(auth::ClientToken(), http::socket_address(daemon_.files.dir / state::etcd::kClientSocket),
-                          "GET", "/version", "", kDaemonCheckTimeout)
-          : http::request(auth::ClientToken(), daemon_.status, "GET",
-                          daemon_.id == "proxy" ? "/v1/ready" : "/v1/status", "", kDaemonCheckTimeout);
+  return daemon.id == kEtcdId
+             ? http::request(auth::ClientToken(), http::socket_address(daemon.files.dir / state::etcd::kClientSocket),
+                             "GET", "/version", "", timeout)
+             : http::request(auth::ClientToken(), daemon.status, "GET",
+                             daemon.id == "proxy" ? "/v1/ready" : "/v1/status", "", timeout);
+}
+
+Status DaemonWatch::check() {
+  const Result<http::Response> response = request_health(daemon_, kDaemonCheckTimeout);
+
   const auto now = process::HangWatch::Clock::now();
   const std::optional<pid_t> pid = response ? std::nullopt : process::running_pid(daemon_.files.pid_file);
   const bool is_same_process = std::exchange(pid_, pid) == pid && pid;

@@ -5,10 +5,14 @@
 
 #include "common/process/hang_watch.h"
 #include "node/daemons/daemons.h"
+#include "common/http/client.h"
 
 namespace helium::node {
 
 inline constexpr Timeout kDaemonCheckTimeout{3000};
+
+// Sends the request to which the daemon does not respond if it hangs. It is thread safe.
+Result<http::Response> request_health(const Daemon& daemon, Timeout timeout);
 
 class DaemonWatch {
  public:

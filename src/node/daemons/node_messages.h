@@ -58,10 +58,11 @@ struct NodeReport {
   // For how many seconds the object store has not responded, and for how many it has responded without such a gap.
   uint32_t store_silent_seconds = 0, store_working_seconds = 0;
   std::map<std::string, wire::EndpointHealth> endpoints{};  // Only those that have something to report.
+  std::map<std::string, int> expiring_certificates{};       // See find_expiring_certificates().
 };
 HELIUM_FIELDS(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node, key, next_key, started_at_ms,
               cluster_version, outdated_daemons, unreachable, disk, store_silent_seconds, store_working_seconds,
-              endpoints)
+              endpoints, expiring_certificates)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {

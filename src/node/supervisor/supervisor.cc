@@ -17,6 +17,7 @@
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/daemon_watch.h"
+#include "node/daemons/certificates.h"
 
 namespace helium::supervisor {
 namespace {
@@ -143,6 +144,12 @@ void Supervisor::reconcile() {
     log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
     process::signal_daemon(pid_file, SIGTERM);
   }
+  if (Clock::now() - certificates_read_at_ > 10s) {
+    certificates_read_at_ = Clock::now();
+    std::map<std::string, int> expiring = node::find_expiring_certificates(cluster_);
+    const MutexLock lock(mutex_);
+    expiring_certificates_ = std::move(expiring);
+  }
   const node::DiskReport disk = node::measure_disk(cluster_);
   std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
   const MutexLock lock(mutex_);
@@ -164,6 +171,7 @@ node::NodeReport Supervisor::report() const {
   const MutexLock lock(mutex_);
   report.outdated_daemons = outdated_daemons_;
   report.disk = disk_;
+  report.expiring_certificates = expiring_certificates_;
   report.disk.is_slow = Clock::now() - fast_sync_at_ > kSlowDiskPeriod;
   for (const auto& [name, each] : watched_) {
     const std::string error =

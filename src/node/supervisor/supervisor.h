@@ -57,6 +57,8 @@ class Supervisor {
   std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);
   std::vector<std::string> outdated_daemons_ GUARDED_BY(mutex_);
   node::DiskReport disk_ GUARDED_BY(mutex_);
+  std::map<std::string, int> expiring_certificates_ GUARDED_BY(mutex_);
+  Clock::time_point certificates_read_at_;  // Only reconcile() uses it.
   Clock::time_point fast_sync_at_ GUARDED_BY(mutex_) = Clock::now();
   std::multimap<std::string, Clock::time_point> starts_ GUARDED_BY(mutex_),
       refusals_ GUARDED_BY(mutex_);  // Those of the last minute, by daemon.
