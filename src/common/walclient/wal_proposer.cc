@@ -75,6 +75,11 @@ Lsn WalProposer::commit_lsn() const {
   return impl_->core.commit_lsn();
 }
 
+uint64_t WalProposer::loop_iterations() const {
+  const MutexLock lock(impl_->mutex_);
+  return impl_->loop_iterations;
+}
+
 Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
   MutexLock lock(impl_->mutex_);
   const auto deadline = Impl::Clock::now() + timeout;

@@ -114,6 +114,8 @@ class WalProposer {
 
   // Returns the end of the WAL that a majority holds durably in this term. It never decreases.
   Lsn commit_lsn() const;
+  // Returns a number that grows while the event loop runs, even if no safekeeper responds. Any thread may call it.
+  uint64_t loop_iterations() const;
   // Waits until commit_lsn() >= lsn. Fails with kTimeout, kFenced or kCanceled.
   Status wait_commit(Lsn lsn, Timeout timeout);
   // Waits until a quorum has responded, to requests sent after this call began, that it has promised no later term. No

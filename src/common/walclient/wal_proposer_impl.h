@@ -194,6 +194,7 @@ struct WalProposer::Impl {
   std::thread::id loop_owner GUARDED_BY(mutex_);
   bool loop_thread_active GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps GUARDED_BY(mutex_) = false;
+  uint64_t loop_iterations GUARDED_BY(mutex_) = 0;
 
   Mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
 };

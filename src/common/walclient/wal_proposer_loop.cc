@@ -81,6 +81,7 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
 // this function releases during epoll_wait().
 void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
   const auto now = Clock::now();
+  ++loop_iterations;
   if (term_confirmations) send_term_checks(now);
   const auto due = std::clamp(send_due(now), now, now + max_wait);
   epoll_event events[kEventsPerIteration];

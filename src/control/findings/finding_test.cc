@@ -50,6 +50,7 @@ struct ThreeNodeFindings : ::testing::Test {
 TEST_F(ThreeNodeFindings, NameTheFaultyNode) {
   overview.reports[2].disk = {.free_bytes = 1, .total_bytes = 100};
   overview.reports[2].daemons[3].recent_starts = 9;
+  overview.reports[3].expiring_certificates["ca.crt"] = -1;
   overview.reports[3].store_silent_seconds = 20;
   overview.reports[1].unreachable = overview.reports[2].unreachable = {"safekeeper-3"};
   Findings findings;
@@ -57,8 +58,8 @@ TEST_F(ThreeNodeFindings, NameTheFaultyNode) {
   std::set<std::string> found;
   for (const Finding& each : findings.list)
     if (each.is_problem()) found.insert(each.id + " " + each.node);
-  EXPECT_THAT(
-      found, ::testing::ElementsAre("disk_full 2", "port_unreachable 3", "proxy_unavailable 2", "store_unreachable 3"));
+  EXPECT_THAT(found, ::testing::ElementsAre("certificate_expired 3", "disk_full 2", "port_unreachable 3",
+                                            "proxy_unavailable 2", "store_unreachable 3"));
 }
 
 TEST_F(ThreeNodeFindings, ExplainWhyAZoneCouldNotBeLost) {

@@ -103,6 +103,9 @@ void inject_random_fault(LeaderSimulation& leader) {
     host.agents.clear();  // They suspend themselves, or the node restarts.
   host.boots += kind == 11;
   if (kind == 9) leader.no_store = {id};
+  if (kind == 9 && leader.fault_percent == 0) {  // The object store itself is down.
+    for (const auto& each : leader.daemons.nodes) leader.no_store.insert(each.first);
+  }
 }
 
 std::string run_leader_schedule(uint32_t seed, LeaderBug bug = LeaderBug::kNone) {

@@ -9,6 +9,8 @@ import pytest
 from harness.cluster import wait_until
 from harness.control_nodes import send_eventually
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+from harness.zone_faults import ZoneFaults
+from harness.zones import ViaProxy, three_zones
 from test_proxies import connect_at, value_at
 
 
@@ -81,3 +83,21 @@ def test_a_waiting_client_gets_through_after_the_loss_of_the_node_with_the_leade
     assert value_at(main, "c", "INSERT INTO t VALUES (3) RETURNING x") == 3
     print(f"next commit after {time.monotonic() - begin:.1f} s")
     assert value_at(main, "b", "SELECT sum(x) FROM t", pooled=True) == 6
+
+
+@pytest.mark.long
+def test_a_replaced_primary_closes_its_own_port_although_its_supervisors_hang(network):
+    with three_zones(network) as cluster:
+        a, b, _ = cluster.hosts.values()
+        main = cluster.api.project()
+        main.sql("CREATE TABLE t AS SELECT 1 AS x")
+        cluster.api("POST", main.endpoint + "/suspend")
+        cluster.helium("endpoint", "set", main.endpoint_id, "--pg-port", "15432", "--http-port", "15433")
+        cluster.api("POST", main.endpoint + "/start")
+        cluster.wait_until_redundant()
+        a.environment["PGPASSWORD"] = cluster.helium("auth", "password").strip()
+        direct = ("psql", "-XAt", "host=127.0.0.1 port=15432 user=cloud_admin dbname=postgres connect_timeout=20", "-c")
+        assert a.run(*direct, "SELECT 1 FROM pg_sleep(10)").stdout == "1\n"  # The statement outlasts the timer.
+        with ZoneFaults(cluster, None).inject("hung:node+hung:agent+partition", a):
+            assert ViaProxy(main, b).sql("UPDATE t SET x = 2 RETURNING x") == 2
+            assert "Connection refused" in a.run(*direct, "SELECT 1", check=False).stderr

@@ -1,6 +1,9 @@
 """Goal: one machine recovers from hung processes, and all ways to see the findings show the same ones."""
 
+import ctypes
 import json
+import os
+import pathlib
 import subprocess
 import urllib.request
 
@@ -70,7 +73,7 @@ def test_a_waiting_commit_reaches_commands_the_api_metrics_and_only_the_chosen_w
     cluster.helium("start")
 
 
-def test_subscriptions_slots_and_certificates(api, temp_dir):
+def test_subscriptions_slots_transaction_ids_and_certificates(api, temp_dir):
     cluster, branch = api.cluster, api.project()
 
     def as_superuser(*statements):
@@ -82,6 +85,9 @@ def test_subscriptions_slots_and_certificates(api, temp_dir):
     as_superuser("ALTER SUBSCRIPTION s DISABLE", "SELECT pg_create_physical_replication_slot('unused', true)",
                  "SELECT pg_logical_emit_message(false, 'x', 'x'), pg_switch_wal() FROM generate_series(1, 70)")
     wait_until(lambda: ids(cluster) & {"slot_holds_wal", "subscription_failing"} == {"slot_holds_wal"}, 240, "the slot", 5)
+    as_superuser("ALTER SYSTEM SET autovacuum_naptime = '1d'", "SELECT pg_reload_conf()",
+                 "UPDATE pg_database SET datfrozenxid = '3000000000' WHERE datname = 'template0'")
+    wait_until(lambda: "transaction_ids_old" in ids(cluster), 240, "the old transaction ids", 5)
     subprocess.run("openssl req -x509 -nodes -days 3 -subj /CN=x -keyout key -out crt".split(), cwd=temp_dir, check=True, capture_output=True)
     cluster.helium("config", "set", "tls-cert", temp_dir / "crt", "tls-key", temp_dir / "key")
     assert "certificate_expiring" in ids(cluster)
@@ -96,3 +102,22 @@ def test_wakes_that_keep_failing(api):
     assert "endpoint_failed" in ids(cluster)
     cluster.helium("start")
     assert branch.sql("SELECT 1") == 1 and "endpoint_failed" not in ids(cluster)
+
+
+def test_an_agent_is_replaced_if_only_its_wal_shipper_hangs(api):
+    cluster, branch = api.cluster, api.project()
+    cluster.expect_log("killing an agent that does not respond")
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000  # See ptrace(2).
+    ptrace = ctypes.CDLL(None).ptrace
+    with branch.connect() as session:
+        agent = next(cluster.repo.glob(f"endpoints/{branch.endpoint_id}/*.pid")).read_text().split()[0]
+        thread = next(int(each.parent.name) for each in pathlib.Path("/proc", agent).glob("task/*/comm") if each.read_text() == "wal_shipper\n")
+        assert ptrace(seize, thread, None, None) == ptrace(interrupt, thread, None, None) == 0
+        try:
+            os.waitpid(thread, any_thread)
+            session.pgconn.send_query(b"CREATE TABLE t ()")
+            wait_until(lambda: os.waitpid(thread, any_thread | os.WNOHANG)[0], 120, "the end of the agent")
+        finally:
+            ptrace(detach, thread, None, None)
+            session.close()
+    assert branch.sql("SELECT to_regclass('t')") is None

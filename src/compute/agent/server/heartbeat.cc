@@ -28,8 +28,12 @@ class ProgressCheck {
     if (const std::shared_ptr<ComputeRun> compute_run = compute_.current_run();
         compute_run && compute_run->cache() != nullptr) {
       (void)compute_run->waits();
-      if (compute_.state().status == ComputeStatus::kRunning)
+      if (compute_.state().status == ComputeStatus::kRunning) {
         worker_iterations = compute_run->cache()->metrics().worker_iterations;
+        const auto shipping =
+            compute_run->primary() != nullptr ? compute_run->primary()->shipping_progress() : std::nullopt;
+        if (std::exchange(shipping_progress_, shipping) == shipping && shipping) return false;
+      }
     }
     const uint64_t main_iterations = compute_.main_loop_iterations();
     if (main_iterations == main_iterations_ || worker_iterations == worker_iterations_) return false;
@@ -41,6 +45,7 @@ class ProgressCheck {
  private:
   const Compute& compute_;
   uint64_t main_iterations_ = 0, worker_iterations_ = 0;
+  std::optional<uint64_t> shipping_progress_;
   std::chrono::steady_clock::time_point saving_since_ = std::chrono::steady_clock::now();
 };
 

@@ -169,6 +169,7 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 
 // The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
 void PrimaryWal::ship() {
+  ::pthread_setname_np(::pthread_self(), "wal_shipper");
   vfs::WalChannel& channel = cache_->wal();
   loop_.emplace(elected_proposer(), channel.wakeup_fd());
   for (uint64_t seen_seq = 0, empty_waits = 0; !stop_shipping_;) {
@@ -180,6 +181,7 @@ void PrimaryWal::ship() {
     if (written.seq == std::exchange(seen_seq, written.seq)) continue;
     empty_waits = 0;
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
+    shipped_seq_.store(written.seq, std::memory_order_relaxed);
     if (shipped) continue;
     if (!canceled()) {
       log::error("could not send PostgreSQL's WAL to the safekeepers", {{"error", shipped.error()}});
@@ -242,8 +244,20 @@ std::vector<StorageWait> PrimaryWal::waits() const {
              StorageWait::Delays::kCommits}};
   if (!started_) return {};
   const Lsn committed = commit_lsn(), shipped = shipped_lsn();
-  if (shipped <= committed) return {};
+  if (shipped <= committed) {
+    if (stop_shipping_ || shipped_seq_ == cache_->wal().write_state().seq) return {};
+    // A delay by backpressure is intended, so it counts as progress.
+    const uint64_t progress =
+        shipped.bytes() + shipped_seq_ + static_cast<uint64_t>(throttle_->waited() / milliseconds(1));
+    return {{"a commit", "the agent has not sent its WAL", progress, StorageWait::Delays::kCommits}};
+  }
   return {{"a commit", describe_missing_safekeepers(shipped), committed.bytes(), StorageWait::Delays::kCommits}};
+}
+
+std::optional<uint64_t> PrimaryWal::shipping_progress() const {
+  if (!started_ || stop_shipping_ || waits().empty()) return std::nullopt;
+  const MutexLock lock(mutex_);
+  return proposer_ ? std::optional(proposer_->loop_iterations()) : std::nullopt;
 }
 
 RestartState PrimaryWal::restart_state() const {

@@ -63,6 +63,8 @@ class PrimaryWal final : public WalRole {
   void stop() override;
 
   Lsn shipped_lsn() const;
+  // Returns a number that grows unless the shipping thread hangs, or nullopt while no commit waits for that thread.
+  std::optional<uint64_t> shipping_progress() const;
   Lsn commit_lsn() const;
   std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
   // Returns the state for the next run, as the safekeepers last reported it. Before the election starts, this is the
@@ -125,6 +127,7 @@ class PrimaryWal final : public WalRole {
   // Points to shipper_, so that the proposer's on_commit callback can reach it without waiting for mutex_.
   std::atomic<WalShipper*> shipping_{nullptr};
   std::atomic<bool> stop_shipping_{false};
+  std::atomic<uint64_t> shipped_seq_{0};  // The last of PostgreSQL's writes that the shipper has handled.
 
   // Used only by the shipping thread.
   std::optional<walclient::WalProposer::Loop> loop_;
