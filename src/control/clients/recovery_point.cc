@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <future>
+#include <set>
 #include <vector>
 
 #include "common/wire/json_reader.h"
@@ -61,6 +62,21 @@ SafekeeperUploads::Timeline combine_members(std::span<const SafekeeperUploads::T
   return combined;
 }
 
+// Fewer than half of a timeline's members may all have missed a commit.
+void forget_unproved_lags(const state::ClusterConfig& config, const std::set<uint64_t>& responding,
+                          RecoveryPoint& point) {
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      const auto count = std::ranges::count_if(timeline.members, [&](uint64_t id) { return responding.contains(id); });
+      if (!timeline.has_wal() || timeline.branch.is_purging || 2 * count >= std::ssize(timeline.members)) continue;
+      point.lag.reset();
+      if (const auto found = point.timelines.find({tenant.id, timeline.id}); found != point.timelines.end())
+        found->second.lag.reset();
+      if (point.problem.empty()) point.problem = "too few safekeepers respond";
+    }
+  }
+}
+
 }  // namespace
 
 RecoveryPoint combine_uploads(std::span<const SafekeeperUploads> responses) {
@@ -94,19 +110,23 @@ RecoveryPoint combine_uploads(std::span<const SafekeeperUploads> responses) {
 RecoveryPoint fetch_recovery_point(const state::Cluster& cluster, bool skips_dormant) {
   if (!cluster.object_store())
     return {.lag = std::nullopt, .problem = "the cluster has no object store", .timelines = {}};
-  std::vector<std::future<Result<SafekeeperUploads>>> requests;
+  std::map<uint64_t, std::future<Result<SafekeeperUploads>>> requests;
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     if (safekeeper.role != state::SafekeeperRole::kRetired)
-      requests.push_back(
-          std::async(std::launch::async, fetch_uploads, std::cref(cluster.config), safekeeper.id, skips_dormant));
+      requests.emplace(safekeeper.id, std::async(std::launch::async, fetch_uploads, std::cref(cluster.config),
+                                                 safekeeper.id, skips_dormant));
   }
   std::vector<SafekeeperUploads> responses;
 
-  for (auto& request : requests) {
-    if (Result<SafekeeperUploads> response = request.get()) responses.push_back(std::move(*response));
+  std::set<uint64_t> complete;
+  for (auto& [id, request] : requests) {
+    Result<SafekeeperUploads> response = request.get();
+    if (response && response->is_complete) complete.insert(id);
+    if (response) responses.push_back(std::move(*response));
   }
 
   RecoveryPoint point = combine_uploads(responses);
+  if (complete.size() < requests.size()) forget_unproved_lags(cluster.config, complete, point);
   // A member that has skipped a timeline may have uploaded the WAL that another one reports as late.
   return skips_dormant && point.is_late ? fetch_recovery_point(cluster) : std::move(point);
 }

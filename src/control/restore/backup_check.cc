@@ -16,6 +16,8 @@
 #include <thread>
 #include <csignal>
 #include "common/state/notice.h"
+#include "control/restore/node_adoption.h"
+#include "common/object_store/marker.h"
 
 namespace helium::restore {
 namespace {
@@ -161,6 +163,11 @@ Result<BackupCheck> check_backup(const state::ClusterConfig& config, const Store
   for (size_t index = 0; index < tenants.size(); ++index)
     HELIUM_TRY(add_tenant_backup(config, tenants[index], reports[index], check));
   return check;
+}
+
+Status check_markers(ObjectStore& store, const std::string& cluster_id, const state::ClusterConfig& config) {
+  HELIUM_TRY(read_marker(store, cluster_id));
+  return without_value(read_node_markers(store, config));
 }
 
 }  // namespace helium::restore

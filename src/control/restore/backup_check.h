@@ -39,4 +39,7 @@ void mark_later_purges(state::TenantConfig& earlier, const state::ClusterConfig&
 Result<BackupCheck> check_backup(const state::ClusterConfig& config, const StoreLocation& location, ObjectStore& store,
                                  CheckDepth depth);
 
+// Reads the markers of the cluster and its nodes, as a restore does. Returns kCorrupt for a damaged one.
+Status check_markers(ObjectStore& store, const std::string& cluster_id, const state::ClusterConfig& config);
+
 }  // namespace helium::restore

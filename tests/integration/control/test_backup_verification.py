@@ -12,6 +12,7 @@ import pytest
 
 from harness.cluster import pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
+from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import processes_in, restore_command, wait_for_state_upload
 from harness.s3_fixtures import s3_options
 from harness.sandboxes import cluster_of_superusers
@@ -221,3 +222,32 @@ def test_objects_that_are_replaced_meanwhile_are_no_damage(make_cluster_of):
             for work in ("gc", "compact"):
                 cluster.helium("tenant", work, "--tenant-id", main.project_id)
     assert "".join(checks.result()).count("repaired objects: 0, damaged objects: 0") == 2
+
+
+@pytest.mark.long
+def test_lost_wal_a_damaged_marker_and_missing_safekeepers_are_not_called_good(make_cluster_of):
+    cluster = make_cluster_of(ControlPlaneCluster)
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "marker", "could not upload")
+    store, main = cluster.repo / "object_store", cluster.api.project()
+    cluster.api("PATCH", main.endpoint, {"endpoint": {"settings": {"pg_settings": {"max_prepared_transactions": "2"}}}})
+    cluster.api("POST", main.endpoint + "/restart")
+    main.sql("ALTER ROLE current_user SET work_mem = '5MB'")
+    main.sql("BEGIN; ALTER ROLE current_user SET work_mem = '6MB'; PREPARE TRANSACTION 'must not block a drill'")
+    suspend_and_upload(cluster, main)
+    shutil.rmtree(next(store.glob("wal/*/*/tail")))
+    assert "has lost the newest WAL" in failure(cluster, "cluster", "drill")
+
+    for number in "12":
+        cluster.helium("safekeeper", "stop", number)
+    assert cluster.status()["recovery_point"]["lag_seconds"] is None
+    cluster.helium("safekeeper", "stop", "3")
+    assert "no safekeeper has confirmed" in failure(cluster, "cluster", "scrub")
+    cluster.start()
+    cluster.helium("cluster", "scrub")
+    cluster.helium("cluster", "drill")
+
+    marker = max(store.glob("markers/*/*"))
+    damage(marker)
+    assert "marker" in failure(cluster, "cluster", "scrub") and "marker" in failure(cluster, "cluster", "drill")
+    marker.write_bytes((cluster.repo / "marker" / marker.name).read_bytes())
+    cluster.helium("cluster", "scrub")

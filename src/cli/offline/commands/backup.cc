@@ -79,7 +79,7 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
   if (!report.problems.empty())
     print_line("Those objects were skipped. A query that needs a missing layer fails, also on child branches.");
   print_line("{}", arguments.is_dry_run
-                       ? "The backup is complete. Nothing was changed."
+                       ? "The backup is complete up to the commits shown. Nothing was changed."
                        : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
                          "confirm'.\nUntil then, no branch expires and nothing deleted is purged.");
   return {};

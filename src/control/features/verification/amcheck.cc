@@ -7,10 +7,11 @@
 namespace helium::verification {
 namespace {
 
-// The limit -2 marks a database whose DROP DATABASE was interrupted.
+// The limit -2 marks a database whose DROP DATABASE was interrupted. A prepared transaction may have locked a setting.
 constexpr const char* kOpenDatabases = R"(
 SET synchronous_commit = local;
-DELETE FROM pg_db_role_setting;
+SET lock_timeout = '1min';
+DELETE FROM pg_db_role_setting WHERE ctid = ANY (ARRAY(SELECT ctid FROM pg_db_role_setting FOR UPDATE SKIP LOCKED));
 UPDATE pg_database SET datallowconn = true WHERE NOT datallowconn AND datname <> 'template0';
 SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1)";
 

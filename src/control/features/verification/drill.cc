@@ -14,6 +14,7 @@
 #include "control/clients/timelines.h"
 #include "control/features/backup/state_upload.h"
 #include "control/features/verification/drill_worker.h"
+#include "control/clients/recovery_point.h"
 
 namespace helium::verification {
 namespace {
@@ -80,25 +81,32 @@ Result<uint64_t> run_worker(const state::Cluster& cluster, const DrillRequest& r
 Status run_drill(state::Cluster& cluster, const TenantId& only_tenant) {
   const Result<state::WorkLock> lock = state::WorkLock::acquire(cluster, kDrillLock, std::chrono::seconds(1));
   if (!lock)
-    return fail(ErrorCode::kExists, "another drill is running", "'helium status' shows its result when it has ended.");
+    return fail(ErrorCode::kExists, "another drill is running",
+                "'helium status' shows its result when it has ended. 'helium control stop' interrupts it.");
   HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
   HELIUM_ASSIGN(backup::DrillRecord record, backup::load_drill_record(cluster));
-  std::vector<backup::DrillTarget> targets = backup::choose_drill_targets(cluster.config, record, only_tenant);
+  backup::DrillRecord advanced = record;  // The branches keep their turn if the drill is interrupted.
+  std::vector<backup::DrillTarget> targets = backup::choose_drill_targets(cluster.config, advanced, only_tenant);
   if (targets.empty()) return fail(ErrorCode::kNotFound, "there is no branch to check", "Create a project first.");
   wait_for_state_upload(cluster);
   if (!only_tenant.is_valid()) record.started_at = state::unix_millis();
   HELIUM_TRY(backup::store_record(cluster, record));
 
+  const clients::RecoveryPoint uploads = clients::fetch_recovery_point(cluster);
   uint64_t checked_branches = 0;
   Status outcome;
   for (size_t number = 0; backup::DrillTarget & target : targets) {
     const std::string project = "project " + clients::project_label(cluster.config, target.tenant);
     print_line("Restoring {} ({} of {}) ...", project, ++number, targets.size());
-    const Result<uint64_t> count = run_worker(cluster, {backup::format_cluster_key(key), target});
+    DrillRequest request{backup::format_cluster_key(key), target};
+    for (const auto& [id, point] : uploads.timelines)
+      if (id.tenant == target.tenant) request.uploaded_lsns[to_string(id.timeline)] = point.uploaded_lsn.bytes();
+    const Result<uint64_t> count = run_worker(cluster, request);
     HELIUM_TRY(state::check_not_interrupted());
     HELIUM_TRY(cluster.refresh());
     checked_branches += count.value_or(0);
-    std::erase_if(record.failed, [&](const backup::DrillTarget& each) { return each.tenant == target.tenant; });
+    if (!count || *count > 0)
+      std::erase_if(record.failed, [&](const backup::DrillTarget& each) { return each.tenant == target.tenant; });
     if (const auto* tenant = std::as_const(cluster.config).find_tenant(target.tenant);
         !count && tenant && !tenant->project.deleted) {
       target.error = project + ": " + count.error().message;
@@ -109,12 +117,17 @@ Status run_drill(state::Cluster& cluster, const TenantId& only_tenant) {
     }
     HELIUM_TRY(backup::store_record(cluster, record));
   }
+  record.default_position = advanced.default_position;
+  record.other_position = advanced.other_position;
+  // One project of several does not stand for the cluster.
+  if (outcome && checked_branches > 0 && (!only_tenant.is_valid() || cluster.config.tenants.size() == 1)) {
+    record.succeeded_at = state::unix_millis();
+    record.checked_branches = checked_branches;
+  }
+  HELIUM_TRY(backup::store_record(cluster, record));
   HELIUM_TRY(outcome);
   if (checked_branches == 0)
     return fail(ErrorCode::kNotFound, "the uploaded state has none of the chosen branches", "Try again.");
-  record.succeeded_at = state::unix_millis();
-  record.checked_branches = checked_branches;
-  HELIUM_TRY(backup::store_record(cluster, record));
   print_line("The drill succeeded. It restored and checked {} branch{}.", checked_branches,
              checked_branches == 1 ? "" : "es");
   return {};

@@ -25,6 +25,7 @@
 #include "node/daemons/disk_reserve.h"
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
+#include "common/object_store/stored_wal_reader.h"
 
 namespace helium::verification {
 namespace {
@@ -59,10 +60,26 @@ Result<ScratchPorts> choose_scratch_ports(const state::ClusterConfig& live) {
   return ports;
 }
 
+Status find_lost_wal(ObjectStore& store, const state::ClusterConfig& uploaded, const DrillRequest& request,
+                     restore::BackupCheck& check) {
+  for (const auto& [id, found] : check.timelines) {
+    const state::TimelineConfig* const timeline = uploaded.find_timeline(id);
+    const auto expected = request.uploaded_lsns.find(to_string(id.timeline));
+    if (timeline == nullptr || timeline->creation || !timeline->branch.is_listed() || timeline->branch.is_purging ||
+        expected == request.uploaded_lsns.end())
+      continue;
+    HELIUM_ASSIGN(const auto reader, StoredWalReader::open(store, id));
+    if (std::max(reader.stored_lsn(), found.end_lsn) < Lsn(expected->second))
+      check.problems.push_back(fmt::format("the store has lost the newest WAL of branch '{}'", timeline->branch_name));
+  }
+  return {};
+}
+
 // Fills a new store with the backup of a cluster that has only this tenant. No other part of a drill opens the live
 // store.
-Status copy_project_backup(const state::ClusterDir& live, const backup::ClusterKey& key, const TenantId& id,
+Status copy_project_backup(const state::ClusterDir& live, const backup::ClusterKey& key, const DrillRequest& request,
                            const StoreLocation& target) {
+  const TenantId& id = request.target.tenant;
   const StoreLocation location = live.object_store().value();
   HELIUM_ASSIGN(const auto store, open_read_only_store(location));
   const auto download = [&](state::StateStore& documents) -> Result<state::ClusterConfig> {
@@ -73,6 +90,7 @@ Status copy_project_backup(const state::ClusterDir& live, const backup::ClusterK
   HELIUM_ASSIGN(state::ClusterConfig uploaded, download(documents));
   if (uploaded.find_tenant(id) == nullptr)
     return fail(ErrorCode::kNotFound, "the uploaded state does not have the project");
+  HELIUM_TRY(restore::check_markers(*store, key.cluster_id, uploaded));
   // Twice the reserve stays free, so that the copy does not make the live cluster refuse writes.
   HELIUM_ASSIGN(const nlohmann::json timelines,
                 restore::read_tenant_backup(
@@ -83,6 +101,7 @@ Status copy_project_backup(const state::ClusterDir& live, const backup::ClusterK
   restore::mark_later_purges(*uploaded.find_tenant(id), later);
   restore::BackupCheck check;
   HELIUM_TRY(restore::add_tenant_backup(uploaded, id, timelines, check));
+  if (check.problems.empty()) HELIUM_TRY(find_lost_wal(*store, uploaded, request, check));
   if (!check.problems.empty())
     return fail(ErrorCode::kCorrupt, "the backup is incomplete or damaged: " + check.problems.front());
 
@@ -118,7 +137,7 @@ Result<uint64_t> restore_and_check(const state::ClusterDir& live, const DrillReq
                                   .accepts_loss = true};
   HELIUM_ASSIGN(options.key, backup::parse_cluster_key(request.cluster_key));
   HELIUM_TRY(make_dirs(scratch_dir(live)));
-  HELIUM_TRY(copy_project_backup(live, options.key, id, options.machine.store));
+  HELIUM_TRY(copy_project_backup(live, options.key, request, options.machine.store));
   send_to_leader({"its objects are intact"});
   HELIUM_TRY(restore::restore_cluster(options));
 

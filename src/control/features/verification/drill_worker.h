@@ -13,8 +13,11 @@ namespace helium::verification {
 struct DrillRequest {
   std::string cluster_key;
   backup::DrillTarget target;
+  // By timeline id, the LSN up to which the safekeepers have uploaded. The store alone cannot show that its end is
+  // lost.
+  std::map<std::string, uint64_t> uploaded_lsns{};
 };
-HELIUM_FIELDS(DrillRequest, cluster_key, target)
+HELIUM_FIELDS(DrillRequest, cluster_key, target, uploaded_lsns)
 
 struct DrillMessage {
   std::string progress{}, error{};

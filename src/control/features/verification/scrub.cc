@@ -54,6 +54,8 @@ class Scrub {
   Status scrub_state() {
     HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster_));
     return check_and_repair({}, [&]() -> Result<Damage> {
+      if (const Status read = restore::check_markers(store_, key.cluster_id, config_); !read)
+        return as_damage({}, fmt::format("markers/{}/", key.cluster_id), read.error());
       const auto downloaded = backup::download_state(store_, key);
       return downloaded ? Damage()
                         : as_damage({}, fmt::format("{}{}/", backup::kStatePrefix, key.cluster_id), downloaded.error());
@@ -121,10 +123,16 @@ class Scrub {
   Result<Damage> check_tenant(const TenantId& id) {
     HELIUM_ASSIGN(state::ClusterConfig before, load_tenant(id));
     if (before.tenants.empty()) return Damage();
+    Damage uncompared;
     // The store alone cannot show that its newest chunks are missing. A safekeeper compares them with its WAL.
     for (const state::TimelineConfig& timeline : before.find_tenant(id)->timelines) {
-      if (timeline.has_wal() && !timeline.branch.is_purging)
-        (void)post_to_any_member({id, timeline.id}, "/upload_wal", "", std::chrono::seconds(10));
+      if (timeline.creation || !timeline.has_wal() || timeline.branch.is_purging) continue;
+      if (const Status compared = post_to_any_member({id, timeline.id}, "/upload_wal", "", std::chrono::seconds(10));
+          !compared && compared.error().code != ErrorCode::kNotFound)
+        uncompared.push_back({id,
+                              {},
+                              fmt::format("wal/{}/{}/", to_string(id), to_string(timeline.id)),
+                              "no safekeeper has confirmed its end: " + compared.error().message});
     }
     const auto timelines = restore::read_tenant_backup(
         id, cluster_.object_store().value(), store_, restore::CheckDepth::kHistory,
@@ -135,7 +143,7 @@ class Scrub {
     restore::mark_later_purges(*before.find_tenant(id), after);
     restore::BackupCheck check;
     HELIUM_TRY(restore::add_tenant_backup(before, id, *timelines, check));
-    return check.damaged;
+    return check.damaged.empty() ? uncompared : check.damaged;
   }
 
   Status post_to_any_member(const TenantTimelineId& id, const std::string& path, const std::string& body,
