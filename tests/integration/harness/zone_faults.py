@@ -202,7 +202,9 @@ class ZoneFaults:
         return self.no_store(*self.cluster.hosts.values())
 
     def signal(self, host, name, signal):
-        host.run("bash", "-c", f"for file in .helium/{PID_FILES[name]}; do read pid <$file; kill -{signal} $pid; done", check=False)
+        # After a reboot, the pid file of a retired safekeeper or a moved endpoint may name another process.
+        is_current = "[ /proc/$pid/cwd -ef ${file%/*} ]" if "*" in PID_FILES[name] else "true"
+        host.run("bash", "-c", f"for file in .helium/{PID_FILES[name]}; do read pid <$file; {is_current} && kill -{signal} $pid; done", check=False)
 
     @contextlib.contextmanager
     def hung(self, host, name):
