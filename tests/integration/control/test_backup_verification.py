@@ -227,7 +227,7 @@ def test_objects_that_are_replaced_meanwhile_are_no_damage(make_cluster_of):
 @pytest.mark.long
 def test_lost_wal_a_damaged_marker_and_missing_safekeepers_are_not_called_good(make_cluster_of):
     cluster = make_cluster_of(ControlPlaneCluster)
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "marker", "could not upload")
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "the marker has a wrong checksum")
     store, main = cluster.repo / "object_store", cluster.api.project()
     cluster.api("PATCH", main.endpoint, {"endpoint": {"settings": {"pg_settings": {"max_prepared_transactions": "2"}}}})
     cluster.api("POST", main.endpoint + "/restart")

@@ -101,39 +101,6 @@ void warn_of_taken_ports(const state::Cluster& cluster) {
   }
 }
 
-// Moves the broker to free ports if its default ports are in use. They lie in the ephemeral range, where an outgoing
-// connection can hold one for hours. A port is moved only if it has the default value and no storage daemon is running.
-// The ports of the other daemons lie outside that range, and the safekeepers' ports are also stored in each timeline's
-// list of members, so they are never moved.
-Status move_taken_broker_ports(state::Cluster& cluster) {
-  state::ClusterConfig& config = cluster.config;
-  const state::ClusterConfig defaults;
-  if (config.storage_broker.advertised) return {};  // Others rely on that address.
-  for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
-    if (node::find_daemon(daemon)) return {};
-  }
-  const auto move = [&](uint16_t& port, uint16_t default_port, const char* what) -> Status {
-    if (port != default_port) return {};
-    const Status port_status =
-        process::wait_for_port({config.host, port}, what, node::broker_daemon(cluster).port_conflict_hint);
-    if (port_status) return {};
-    // If another Helium cluster uses the port, report the conflict instead of choosing a new port.
-    if (const std::optional<process::PortUser> user = process::find_port_user(port); user && !user->dir.empty())
-      return port_status;
-    uint16_t candidate = port;
-    while (candidate < UINT16_MAX &&
-           (state::port_owner(config, candidate) || !process::is_port_free({config.host, candidate})))
-      ++candidate;
-    print_line("{}; using port {} instead", port_status.error().message, candidate);
-    return cluster.update([&](state::ClusterConfig&) -> Status {
-      port = candidate;
-      return {};
-    });
-  };
-  HELIUM_TRY(move(config.storage_broker.port, defaults.storage_broker.port, "the storage broker"));
-  return move(config.storage_broker.http_port, defaults.storage_broker.http_port, "the storage broker's HTTP");
-}
-
 // Starts the daemons of a node that has no control role.
 Status start_storage_node(state::Cluster& cluster) {
   HELIUM_TRY(node::check_not_removed(cluster));
@@ -335,7 +302,6 @@ Status start_cluster(bool with_endpoints) {
     state::select_all_postgres(cluster);
     first_error = create_cluster_key(cluster);  // An interrupted init may have left none.
     HELIUM_TRY(state::publish_trust(cluster));
-    HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }
   if (with_endpoints) keep_first_error(first_error, start_front(cluster));

@@ -28,6 +28,7 @@
 #include "control/findings/collect.h"
 #include "control/findings/node_findings.h"
 #include "node/daemons/disk_check.h"
+#include "node/daemons/certificates.h"
 
 namespace helium::cli {
 namespace {
@@ -144,7 +145,8 @@ void diagnose_cluster(state::Cluster& cluster, Findings& findings) {
     return;
   }
   findings::inspect_own_daemons(cluster, findings);
-  findings::inspect_certificates(cluster, findings);
+  findings::add_certificate_findings(findings::name_of_node(cluster.config, cluster.config.own_node),
+                                     node::find_expiring_certificates(cluster), findings);
   findings::add_disk_findings(findings::name_of_node(cluster.config, cluster.config.own_node),
                               node::measure_disk(cluster), findings);
   if (findings.check("control_plane_down", check_contact_with_control(cluster)))
