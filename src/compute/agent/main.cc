@@ -271,9 +271,10 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   log::limit_waits_for_disk();
-  LeaseTimer lease_timer(sandbox.endpoint_id, spec.mode == EndpointMode::kPrimary);
-  if (!spec.pg_address.host.empty()) HELIUM_TRY(lease_timer.start(needs_lease));
+
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
+  LeaseTimer lease_timer(compute, sandbox.endpoint_id);
+  if (!spec.pg_address.host.empty()) HELIUM_TRY(lease_timer.start(needs_lease));
   SuspendController suspend_controller(compute, size.spec_digest);
   const DatabaseChecks database_checks(compute, suspend_controller.session());
   const Heartbeat heartbeat(compute, database_checks);

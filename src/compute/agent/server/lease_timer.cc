@@ -3,6 +3,9 @@
 #include <csignal>
 #include "common/base/log.h"
 #include "compute/agent/standby/relayed_peer.h"
+#include "common/io/durable_file.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/postgres/postgres_process.h"
 
 namespace helium::agent {
 namespace {
@@ -17,6 +20,14 @@ timespec boot_time_after(std::chrono::seconds duration) {
   return time;
 }
 
+// A clean stop may take longer than the lease, because `helium stop` also stops grantors.
+bool has_ended_sessions(const Compute& compute) {
+  if (compute.is_saving()) return true;
+  if (compute.state().status != ComputeStatus::kStopping) return false;
+  const Result<std::string> lock_file = read_text_file(std::filesystem::path(kPgdata) / "postmaster.pid");
+  return !lock_file || postmaster_status(*lock_file) == "stopping";
+}
+
 // An `end` of zero stops the timer.
 void set_timer(timer_t timer, timespec end) {
   const itimerspec setting{{}, end};
@@ -26,9 +37,11 @@ void set_timer(timer_t timer, timespec end) {
 }  // namespace
 
 // A replica is allowed to lag, so it gets more time.
-LeaseTimer::LeaseTimer(std::string endpoint_id, bool is_primary)
-    : endpoint_id_(std::move(endpoint_id)),
-      duration_(is_primary ? wire::kPortsClosedAfter - std::chrono::seconds(1) : std::chrono::seconds(60)) {}
+LeaseTimer::LeaseTimer(const Compute& compute, std::string endpoint_id)
+    : compute_(compute),
+      is_primary_(compute.spec().mode == EndpointMode::kPrimary),
+      endpoint_id_(std::move(endpoint_id)),
+      duration_(is_primary_ ? wire::kPortsClosedAfter - std::chrono::seconds(1) : std::chrono::seconds(60)) {}
 
 LeaseTimer::~LeaseTimer() {
   task_ = {};
@@ -54,11 +67,14 @@ void LeaseTimer::renew() {
   const wire::RelayResponse response =
       call_relay({.kind = wire::RelayKind::kMayServe, .id = endpoint_id_}, 2 * kLeaseTimerInterval);
   was_routed_here_ |= response.is_ok();
-  // A launch can be earlier than its route, so only a change of the route counts.
-  if (response.is_ok() || response.status == kNotFound || (response.status == kOutdated && !was_routed_here_)) {
+  // A compute at a point in time has no route.
+  if (response.is_ok() || response.status == kNotFound ||
+      (response.status == kOutdated && !is_primary_ && !was_routed_here_)) {
     is_running_ = response.status != kNotFound;
     refusals_ = 0;
     set_timer(*timer_, is_running_ ? end : timespec());
+  } else if (is_running_ && has_ended_sessions(compute_)) {
+    set_timer(*timer_, end);
   } else if (is_running_ && ++refusals_ == 2) {
     log::info("this endpoint will be killed unless the relay confirms its lease", {{"reason", response.body}});
   }

@@ -11,12 +11,14 @@
 #include <string>
 #include "common/base/result.h"
 #include "common/base/threads/periodic_task.h"
+#include "compute/agent/compute.h"
 
 namespace helium::agent {
 
 class LeaseTimer {
  public:
-  LeaseTimer(std::string endpoint_id, bool is_primary);
+  // `compute` must outlive it.
+  LeaseTimer(const Compute& compute, std::string endpoint_id);
   ~LeaseTimer();
 
   // Call it before PostgreSQL starts. Without `needs_lease`, the timer runs only once the relay has reported a lease.
@@ -25,6 +27,8 @@ class LeaseTimer {
  private:
   void renew();
 
+  const Compute& compute_;
+  const bool is_primary_;
   const std::string endpoint_id_;
   const std::chrono::seconds duration_;
   std::optional<timer_t> timer_;
