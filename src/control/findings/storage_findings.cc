@@ -36,6 +36,11 @@ void add_wal_backup_findings(const state::Cluster& cluster, const clients::Recov
 void add_verification_findings(const state::Cluster& cluster, Findings& findings) {
   const backup::VerificationStatus status = backup::verification_status(cluster);
   for (const auto& each : status.damaged) {
+    if (!each.timeline.is_valid() && each.key.starts_with("wal/")) {
+      findings.add("backup_unverified",
+                   fmt::format("the last scrub could not verify '{}': {}", each.key, each.problem));
+      continue;
+    }
     Finding& added = findings.add(each.blocks_restore ? KindId("backup_damaged") : KindId("unneeded_object_damaged"),
                                   fmt::format("the object '{}' could not be repaired: {}", each.key, each.problem));
     if (each.tenant.is_valid()) added.project_id = to_string(each.tenant);

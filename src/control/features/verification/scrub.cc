@@ -143,7 +143,8 @@ class Scrub {
     restore::mark_later_purges(*before.find_tenant(id), after);
     restore::BackupCheck check;
     HELIUM_TRY(restore::add_tenant_backup(before, id, *timelines, check));
-    return check.damaged.empty() ? uncompared : check.damaged;
+    if (check.problems.empty()) std::ranges::move(uncompared, std::back_inserter(check.damaged));
+    return check.damaged;
   }
 
   Status post_to_any_member(const TenantTimelineId& id, const std::string& path, const std::string& body,
