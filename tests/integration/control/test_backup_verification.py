@@ -90,17 +90,23 @@ def test_a_scrub_repairs_only_from_intact_copies_and_only_as_the_owner(make_clus
     main.sql(TABLE)
     with main.admin() as admin:
         admin.execute("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 34000000))")
-    main.child().sql("INSERT INTO t VALUES (0)")
-    suspend_and_upload(cluster, main)
+    child = main.child()
+    child.sql("INSERT INTO t VALUES (0)")
+    for each in child, main:
+        suspend_and_upload(cluster, each)
+    cluster.helium("pageserver", "stop", "-m", "immediate")  # After its next upload, the safekeepers would delete their WAL.
     assert "repaired objects: 0, damaged objects: 0" in cluster.helium("cluster", "scrub")
 
     segment = min(store.glob("wal/*/*/00000001*"))
     intact = segment.read_bytes()
-    for path in (segment, next(cluster.repo.glob(f"safekeepers/sk1/*/{segment.parent.name}/{segment.name}"))):
+    first_copy = next(cluster.repo.glob(f"safekeepers/sk1/*/{segment.parent.name}/{segment.name}"))
+    for path in segment, first_copy:
         damage(path, -100)  # This record ends two segments later.
     cluster.helium("cluster", "scrub")
     assert segment.read_bytes() == intact
 
+    damage(first_copy, -100)  # The bit is right again.
+    cluster.helium("pageserver", "start")
     layer = largest_layer(store)
     indexes = layer.parents[2] / "index" / layer.parent.name
     lost = [segment, layer, indexes, segment.parent / "tail"]
@@ -234,7 +240,10 @@ def test_lost_wal_a_damaged_marker_and_missing_safekeepers_are_not_called_good(m
     main.sql("ALTER ROLE current_user SET work_mem = '5MB'")
     main.sql("BEGIN; ALTER ROLE current_user SET work_mem = '6MB'; PREPARE TRANSACTION 'must not block a drill'")
     suspend_and_upload(cluster, main)
-    shutil.rmtree(next(store.glob("wal/*/*/tail")))
+    tail = next(store.glob("wal/*/*/tail"))
+    for number in 1, 2, 3:  # A safekeeper that has not seen the upload would repeat it by itself.
+        cluster.safekeeper(number, "POST", f"/v1/tenant/{main.project_id}/timeline/{tail.parent.name}/upload_wal")
+    shutil.rmtree(tail)
     assert "has lost the newest WAL" in failure(cluster, "cluster", "drill")
 
     for number in "12":
