@@ -101,3 +101,19 @@ def test_a_replaced_primary_closes_its_own_port_although_its_supervisors_hang(ne
         with ZoneFaults(cluster, None).inject("hung:node+hung:agent+partition", a):
             assert ViaProxy(main, b).sql("UPDATE t SET x = 2 RETURNING x") == 2
             assert "Connection refused" in a.run(*direct, "SELECT 1", check=False).stderr
+
+
+@pytest.mark.long
+def test_the_primary_of_a_removed_node_is_replaced_only_after_its_lease(network):
+    with three_zones(network) as cluster:
+        removed = cluster.join("d", "compute", zone="a")
+        cluster.wait_until_redundant()
+        main = cluster.api.project()
+        main.sql("CREATE TABLE t AS SELECT 1 AS x")
+        assert cluster.host_of_endpoint(main) is removed
+        cluster.helium("cluster", "placement", "--pause")
+        cluster.network.partition(removed)
+        cluster.helium("node", "remove", "d", "--force")
+        cluster.helium("cluster", "placement", "--resume")
+        assert ViaProxy(main, cluster.hosts["b"]).sql("UPDATE t SET x = 2 RETURNING x") == 2
+        assert not relay_status(removed)["may_serve"]
