@@ -20,12 +20,13 @@ timespec boot_time_after(std::chrono::seconds duration) {
   return time;
 }
 
-// A clean stop may take longer than the lease, because `helium stop` also stops grantors.
-bool has_ended_sessions(const Compute& compute) {
+// Returns true if PostgreSQL is shutting down or has exited. A clean stop may outlast the lease, because `helium stop`
+// first stops the daemons that grant it.
+bool has_begun_shutdown(const Compute& compute) {
   if (compute.is_saving()) return true;
   if (compute.state().status != ComputeStatus::kStopping) return false;
   const Result<std::string> lock_file = read_text_file(std::filesystem::path(kPgdata) / "postmaster.pid");
-  return !lock_file || postmaster_status(*lock_file) == "stopping";
+  return lock_file ? postmaster_status(*lock_file) == "stopping" : lock_file.error().code == ErrorCode::kNotFound;
 }
 
 // An `end` of zero stops the timer.
@@ -67,13 +68,13 @@ void LeaseTimer::renew() {
   const wire::RelayResponse response =
       call_relay({.kind = wire::RelayKind::kMayServe, .id = endpoint_id_}, 2 * kLeaseTimerInterval);
   was_routed_here_ |= response.is_ok();
-  // A compute at a point in time has no route.
+  // kNotFound means that the node needs no lease. A compute at a point in time never has a route, so it gets kOutdated.
   if (response.is_ok() || response.status == kNotFound ||
       (response.status == kOutdated && !is_primary_ && !was_routed_here_)) {
     is_running_ = response.status != kNotFound;
     refusals_ = 0;
     set_timer(*timer_, is_running_ ? end : timespec());
-  } else if (is_running_ && has_ended_sessions(compute_)) {
+  } else if (is_running_ && has_begun_shutdown(compute_)) {
     set_timer(*timer_, end);
   } else if (is_running_ && ++refusals_ == 2) {
     log::info("this endpoint will be killed unless the relay confirms its lease", {{"reason", response.body}});
