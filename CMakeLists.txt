@@ -108,6 +108,7 @@ foreach(component
     proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
+    follower/base
     node/limits node/daemons node/endpoints node/relay node/supervisor
     control/store control/election control/clients control/features/backup control/core control/restore
     control/features/jobs control/features/people control/features/merges control/features/mcp

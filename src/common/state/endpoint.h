@@ -66,6 +66,9 @@ struct Endpoint {
   }
   wire::ComputeUnits units() const { return {api_settings.min_units, api_settings.max_units}; }
   bool is_primary() const { return mode == EndpointMode::kPrimary; }
+  bool is_follower() const { return mode == EndpointMode::kFollower; }
+  // Returns true if its token lets it hold elections. A follower in logical mode never does.
+  bool may_write_wal() const { return is_primary() || is_follower(); }
   // Returns true if both are different primaries of the same timeline. Only one of them can run at a time.
   bool conflicts_with(const Endpoint& other) const {
     return name != other.name && tenant == other.tenant && timeline == other.timeline && is_primary() &&

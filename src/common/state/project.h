@@ -52,6 +52,8 @@ struct Branch {
   Instant deleted;
   bool is_purging = false;
   bool is_protected = false;
+  // True if the branch follows an outside server, or did so and was not cut over. Users cannot write to it.
+  bool has_source = false;
   bool is_closed = false;        // True while the branch moves to another timeline. No endpoint can start.
   std::string annotation;        // The branch's annotation in the API, as JSON. Empty if it has none.
   std::string source_branch_id;  // For a snapshot, or a branch restored from one: the id of the original branch.

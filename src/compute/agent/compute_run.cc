@@ -25,6 +25,7 @@ ComputeRun::ComputeRun(const EndpointSpec& spec, RestartState restart_state, Pee
       role_ = std::make_unique<PrimaryWal>(spec_, peers, std::move(restart_state), std::move(events));
       break;
     case EndpointMode::kStandby: role_ = std::make_unique<ReplicaWal>(spec_, peers, std::move(events)); break;
+    case EndpointMode::kFollower: CHECK(false);  // helium_follower runs it.
     case EndpointMode::kStatic: role_ = std::make_unique<StaticWal>(spec_, peers, std::move(events)); break;
   }
 }

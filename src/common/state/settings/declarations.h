@@ -72,11 +72,13 @@
   X(uint32_t, frozen_seconds, {3600}, "compute-frozen-seconds", kImmediate, number_codec<uint32_t>(0, 86400), \
     "How long an idle endpoint stays frozen before it is stopped.")
 
-#define HELIUM_SANDBOX_SETTINGS(X)                                                                       \
-  X(uint64_t, disk_bytes, {uint64_t{4} << 30}, "sandbox-disk", kEndpointRestart, sandbox_disk,           \
-    "Size of the disk of a sandbox, for each compute unit.")                                             \
-  X(uint64_t, lag_limit_bytes, {uint64_t{16} << 30}, "sandbox-lag-limit", kClusterRestart, size_or_zero, \
-    "With sandboxes, the lag of the pageserver at which the safekeepers slow a branch.")
+#define HELIUM_SANDBOX_SETTINGS(X)                                                                              \
+  X(uint64_t, disk_bytes, {uint64_t{4} << 30}, "sandbox-disk", kEndpointRestart, sandbox_disk,                  \
+    "Size of the disk of a sandbox, for each compute unit.")                                                    \
+  X(uint64_t, lag_limit_bytes, {uint64_t{16} << 30}, "sandbox-lag-limit", kClusterRestart, size_or_zero,        \
+    "With sandboxes, the lag of the pageserver at which the safekeepers slow a branch.")                        \
+  X(std::string, source_egress, {"public"}, "source-egress", kEndpointRestart, text_codec(parse_source_egress), \
+    "With sandboxes, the egress policy for connections to the servers that projects follow.")
 
 #define HELIUM_CLUSTER_SETTINGS(X)                                                                                 \
   X(uint16_t, endpoint_port, {55432}, "endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534),               \

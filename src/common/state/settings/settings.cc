@@ -14,6 +14,7 @@
 #include <array>
 #include "common/base/text/json.h"
 #include "common/state/unknown_fields.h"
+#include "common/sandbox/egress.h"
 
 namespace helium::state {
 namespace {
@@ -150,6 +151,11 @@ Result<std::string> parse_cgroup(const std::string& text) {
   if (text.starts_with('/') && !text.contains("..") && !text.starts_with("/sys/")) return text;
   return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a cgroup", text),
               "Write it as in /proc/self/cgroup, for example /helium.slice, without the mount point.");
+}
+
+Result<std::string> parse_source_egress(const std::string& text) {
+  HELIUM_TRY(sandbox::parse_egress(text));
+  return text;
 }
 
 Result<uint64_t> parse_sandbox_disk(const std::string& text) {

@@ -307,7 +307,7 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation, co
   Status done;
   if (step.kind == StepKind::kCreateTimeline)
     outcome = clients::create_in_storage(cluster, id);
-  else if (step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy)
+  else if (step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy || step.kind == StepKind::kCopySource)
     outcome =
         handler.perform ? handler.perform(cluster, operation) : fail(ErrorCode::kInternal, "the step has no handler");
   else if (operation.is_process_command())

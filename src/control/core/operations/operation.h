@@ -31,7 +31,9 @@ BOOST_DEFINE_ENUM_CLASS(
     // Creates the timeline as a copy of Step::other with a newer PostgreSQL. `input` holds the UpgradeOptions.
     kUpgrade,
     // Creates the timeline as a schema-only or anonymized copy. `input` is a CopyStep.
-    kCopy)
+    kCopy,
+    // Creates the timeline as a copy of the outside server that the project follows.
+    kCopySource)
 
 struct Step {
   StepKind kind = StepKind::kClose;

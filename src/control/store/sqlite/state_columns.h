@@ -40,7 +40,8 @@ HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_ve
                   (label, branch.label), (created_at, branch.created_at), (updated_at, branch.updated_at),
                   (reset_at, branch.reset_at), (expires_at, branch.expires_at), (deleted, branch.deleted),
                   (is_purging, branch.is_purging), (is_protected, branch.is_protected), (is_closed, branch.is_closed),
-                  (annotation, branch.annotation), (meant_to_replace, branch.source_branch_id))
+                  (annotation, branch.annotation), (meant_to_replace, branch.source_branch_id),
+                  (has_source, branch.has_source))
 
 // Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
 struct ColumnWriter {
