@@ -14,6 +14,7 @@
 #include "common/io/daemon_user.h"
 #include "common/io/durable_file.h"
 #include "control/clients/storage_api.h"
+#include "common/wire/source/import_batch.h"
 
 namespace helium::clients {
 namespace {
@@ -78,29 +79,24 @@ class ImportSender {
   }
 
  private:
-  enum Kind : uint8_t { kDirectory = 0, kFile = 1, kContinuation = 2 };
-  static constexpr size_t kBatchBytes = 4 << 20;
+  using enum wire::ImportEntryKind;
 
   Status add_file(const fs::path& path, const std::string& name) {
     HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
     struct stat status{};
     if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
     const auto size = static_cast<uint64_t>(status.st_size);
-    for (uint64_t offset = 0; offset == 0 || offset < size; offset += kBatchBytes) {
-      std::string piece(std::min<uint64_t>(size - offset, kBatchBytes), '\0');
+    for (uint64_t offset = 0; offset == 0 || offset < size; offset += wire::kImportBatchBytes) {
+      std::string piece(std::min<uint64_t>(size - offset, wire::kImportBatchBytes), '\0');
       HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(piece)), offset));
       HELIUM_TRY(add(offset == 0 ? kFile : kContinuation, name, piece));
     }
     return {};
   }
 
-  Status add(Kind kind, const std::string& name, std::string_view content) {
-    ByteWriter header;
-    header.u8(kind);
-    header.text(name);
-    header.u32(static_cast<uint32_t>(content.size()));
-    batch_.append(as_text(header.view())).append(content);
-    return batch_.size() < kBatchBytes ? Status() : flush();
+  Status add(wire::ImportEntryKind kind, const std::string& name, std::string_view content) {
+    wire::append_import_entry(batch_, {kind, name, as_bytes(content)});
+    return batch_.size() < wire::kImportBatchBytes ? Status() : flush();
   }
 
   Status flush() {

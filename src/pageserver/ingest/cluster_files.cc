@@ -42,9 +42,10 @@ Status list_relation_files(const fs::path& data_dir, const std::string& dir, Clu
   return {};
 }
 
-Status compute_fork_sizes(ClusterFiles& files) {
+Status compute_fork_sizes(ClusterFiles& files, bool allows_short_segments) {
   for (const auto& [file, bytes] : files.rel_bytes) {
     uint32_t& blocks = files.fork_blocks[file.rel];
+    if (allows_short_segments && file.segno < UINT32_MAX / pg::kRelSegBlocks) blocks = file.segno * pg::kRelSegBlocks;
     if (blocks != uint64_t{file.segno} * pg::kRelSegBlocks || bytes / pg::kBlockSize > pg::kRelSegBlocks) {
       return fail(ErrorCode::kCorrupt,
                   fmt::format("relation {} has an incomplete or oversized segment file: {} "
@@ -81,7 +82,8 @@ Status list_transaction_files(const fs::path& data_dir, ClusterFiles& files) {
 
 }  // namespace
 
-Result<ClusterFiles> ClusterFiles::list(const fs::path& data_dir, int pg_version, uint32_t catalog_version) {
+Result<ClusterFiles> ClusterFiles::list(const fs::path& data_dir, int pg_version, uint32_t catalog_version,
+                                        const std::map<pg::RelFile, uint64_t>* large_files) {
   ClusterFiles files;
   const auto add_database = [&](uint32_t spcnode, uint32_t dbnode) {
     const std::string dir = pg::database_dir(spcnode, dbnode, pg_version, catalog_version);
@@ -98,7 +100,8 @@ Result<ClusterFiles> ClusterFiles::list(const fs::path& data_dir, int pg_version
   HELIUM_TRY(add_tablespace(pg::kDefaultTablespace));
   HELIUM_ASSIGN(files.tablespaces, list_oids(data_dir / "pg_tblspc"));
   for (const uint32_t spcnode : files.tablespaces) HELIUM_TRY(add_tablespace(spcnode));
-  HELIUM_TRY(compute_fork_sizes(files));
+  if (large_files != nullptr) files.rel_bytes.insert(large_files->begin(), large_files->end());
+  HELIUM_TRY(compute_fork_sizes(files, large_files != nullptr));
   HELIUM_TRY(list_transaction_files(data_dir, files));
   return files;
 }

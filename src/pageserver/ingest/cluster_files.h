@@ -16,7 +16,11 @@
 namespace helium::pageserver {
 
 struct ClusterFiles {
-  static Result<ClusterFiles> list(const std::filesystem::path& data_dir, int pg_version, uint32_t catalog_version);
+  // For a base backup, `large_files` has the sizes of the relation files that are not in the directory. Its segments
+  // may
+  // also be short, because they were copied at different times.
+  static Result<ClusterFiles> list(const std::filesystem::path& data_dir, int pg_version, uint32_t catalog_version,
+                                   const std::map<pg::RelFile, uint64_t>* large_files = nullptr);
 
   std::vector<uint32_t> tablespaces;  // Excludes pg_default and pg_global.
   // Database directories by (spcnode, dbnode), including "global".

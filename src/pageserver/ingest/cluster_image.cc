@@ -12,6 +12,7 @@
 #include "common/pg/page/page.h"
 #include "common/pg/wal/wal_stream.h"
 #include "common/redo/side_effects.h"
+#include "pageserver/ingest/backup_pages.h"
 
 namespace helium::pageserver {
 namespace {
@@ -69,6 +70,24 @@ Result<ClusterImage> ClusterImage::open(const fs::path& data_dir) {
   return image;
 }
 
+Result<ClusterImage> ClusterImage::open_backup(const fs::path& data_dir, BackupPages& backup, Lsn previous_record,
+                                               ByteView checkpoint) {
+  const int pg_version = backup.start.pg_version;
+  HELIUM_ASSIGN(const Bytes control_bytes, read_file(data_dir / "global" / "pg_control"));
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
+  if (control.data_checksums() != backup.start.has_checksums)
+    return fail(ErrorCode::kInvalid, "the source's setting data_checksums changed during the copy");
+  // The file is copied last, so its own checkpoint may be a later one.
+  HELIUM_ASSIGN(const pg::Checkpoint counters, pg::decode_checkpoint(checkpoint, pg_version));
+  control.set_shutdown_checkpoint(previous_record, counters, counters.time);
+  ClusterImage image(data_dir, pg_version, std::move(control));
+  image.backup_ = &backup;
+  image.end_lsn_ = backup.start.start_lsn;
+  HELIUM_ASSIGN(image.files_,
+                ClusterFiles::list(data_dir, pg_version, image.control_.catalog_version(), &backup.large_files));
+  return image;
+}
+
 // Finds the end of the shutdown checkpoint record. Reads page by page, because the record may continue in the next
 // segment.
 Status ClusterImage::find_end_lsn() {
@@ -109,10 +128,22 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
 }
 
 Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress& progress) const {
+  const auto add_from_backup = [&](const pg::RelTag& rel, uint32_t blkno, ByteView page) -> Status {
+    HELIUM_ASSIGN(const layer::Put value, backup_->value_of(rel, blkno, page));
+    return import.add(value.key, value.kind, value.bytes);
+  };
+  std::map<pg::RelTag, uint32_t> next_blocks;
   for (const auto& [file, bytes] : files_.rel_bytes) {
+    if (backup_ != nullptr) {
+      uint32_t& next = next_blocks[file.rel];
+      for (; next < file.segno * pg::kRelSegBlocks; ++next) HELIUM_TRY(add_from_backup(file.rel, next, {}));
+      next += static_cast<uint32_t>(bytes / pg::kBlockSize);
+      if (backup_->large_files.contains(file)) continue;
+    }
     const fs::path path = files_.databases.at({file.rel.spcnode, file.rel.dbnode}) / pg::rel_file_name(file);
     HELIUM_TRY(for_each_page_of_file(path, bytes, progress, [&](uint32_t number, MutableByteView page) -> Status {
       const uint32_t blkno = file.segno * pg::kRelSegBlocks + number;
+      if (backup_ != nullptr) return add_from_backup(file.rel, blkno, page);
       HELIUM_TRY(check_page(file.rel, blkno, page));
       return add_page(import, Key::rel_block(file.rel, blkno), page);
     }));
@@ -190,6 +221,7 @@ Status ClusterImage::finish_with_new_identity(layer::ImageImport& import) const 
   pg::ControlFile control = control_;
   control.set_shutdown_checkpoint(record_start, checkpoint, checkpoint.time);
   pg::assign_new_identity(control);
+  if (backup_ != nullptr) control.set_system_identifier(backup_->start.system_id);  // Its WAL already has this one.
   HELIUM_TRY(import.add(Key::control_file(), ValueKind::kData, control.encode()));
   return import.finish(encode(
       TimelineMetadata{pg_version_, control.system_identifier(), IngestState{record_start, end_lsn_, checkpoint, {}}}));

@@ -30,9 +30,14 @@ struct ImageProgress {
   std::atomic<bool> canceled{false};
 };
 
+class BackupPages;  // pageserver/ingest/backup_pages.h
+
 class ClusterImage {
  public:
   static Result<ClusterImage> open(const std::filesystem::path& data_dir);
+  // Opens the small files of a base backup that is not recovered. `backup` must outlive the result.
+  static Result<ClusterImage> open_backup(const std::filesystem::path& data_dir, BackupPages& backup,
+                                          Lsn previous_record, ByteView checkpoint);
 
   Lsn end_lsn() const { return end_lsn_; }  // Returns the LSN at which the timeline starts.
   int pg_version() const { return pg_version_; }
@@ -64,6 +69,7 @@ class ClusterImage {
   pg::ControlFile control_;
   Lsn end_lsn_;
   ClusterFiles files_;
+  BackupPages* backup_ = nullptr;
 };
 
 }  // namespace helium::pageserver

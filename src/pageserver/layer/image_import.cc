@@ -27,12 +27,52 @@ Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
   }
   if (has_template_ && !layout_.partitions[layout_.partition_of(key)].stack.empty())
     return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": its partition comes from the template");
+  if (key.kind() == KeyKind::kRelBlock) HELIUM_TRY(pass_runs_up_to(key));
   if (key.is_block()) HELIUM_TRY(spill_if_full(key));
   images_[key] = {start_lsn_, kind, true, SharedBytes::copy_of(bytes)};
   return {};
 }
 
+Status ImageImport::add_to_run(const Key& key, ValueKind kind, ByteView bytes) {
+  CHECK(key.kind() == KeyKind::kRelBlock && images_.empty() && !has_template_);
+  if (open_run_ && (key != open_run_->end || uint64_t{key.blkno() - open_run_->start.blkno()} * kPageBytes >=
+                                                 writer_.options_.limits.partition_bytes))
+    HELIUM_TRY(end_run());
+  if (!open_run_) {
+    open_run_ = KeyRange{key, key.next()};
+    run_outputs_.emplace_back(new LayerOutput(new_output()))->begin(image_range({key, Key::max()}));
+  }
+  open_run_->end = key.next();
+  return run_outputs_.back()->add(key, {start_lsn_, kind, true, {nullptr, bytes}});
+}
+
+Status ImageImport::end_run() {
+  if (!open_run_) return {};
+  const KeyRange run = *std::exchange(open_run_, std::nullopt);
+  if (const auto after = runs_.lower_bound(run.end); after != runs_.begin() && run.start < std::prev(after)->second)
+    return fail(ErrorCode::kInvalid, "could not import " + to_string(run.start) + ": its blocks come twice");
+  runs_[run.start] = run.end;
+  HELIUM_TRY(run_outputs_.back()->end_before(run.end));
+  return run_outputs_.back()->finish();
+}
+
+// Writes the blocks that lie before each run that begins at or before `key`.
+Status ImageImport::pass_runs_up_to(const Key& key) {
+  HELIUM_TRY(end_run());
+  for (; !runs_.empty() && runs_.begin()->first <= key; runs_.erase(runs_.begin())) {
+    const auto [start, end] = *runs_.begin();
+    if (rel_blocks_.first_unwritten < start)
+      HELIUM_TRY(write(rel_blocks_.spilled, {rel_blocks_.first_unwritten, start}));
+    layout_.split(start, nullptr);
+    layout_.split(end, nullptr);
+    rel_blocks_.first_unwritten = end;
+    rel_blocks_.blocks_in_memory = 0;
+  }
+  return {};
+}
+
 Status ImageImport::finish(Bytes metadata) {
+  HELIUM_TRY(pass_runs_up_to(Key::max()));
   const MutexLock lock(writer_.write_mutex_);
   HELIUM_TRY(writer_.check_importable());
   for (const KeyPartition& partition : layout_.partitions) {
@@ -43,6 +83,10 @@ Status ImageImport::finish(Bytes metadata) {
   }
   for (LayerOutput* output : {&slru_blocks_.spilled, &rel_blocks_.spilled, &unspilled_}) {
     HELIUM_TRY(output->finish());
+    for (const LayoutEntry& entry : output->entries()) layout_.insert(entry);
+    output->keep();
+  }
+  for (const auto& output : run_outputs_) {
     for (const LayoutEntry& entry : output->entries()) layout_.insert(entry);
     output->keep();
   }

@@ -30,6 +30,9 @@ class ImageImport {
 
   // Adds a value of kind kImage, kZeroPage or kData. Copies the bytes.
   Status add(const Key& key, ValueKind kind, ByteView bytes);
+  // Like add(), for long runs of consecutive relation blocks, which may come in any order. Each run is written at once,
+  // as partitions of its own. All runs must precede the first add(), and no block may come twice.
+  Status add_to_run(const Key& key, ValueKind kind, ByteView bytes);
   // Atomically makes the images and `metadata` durable, with disk_consistent_lsn() == start_lsn.
   Status finish(Bytes metadata);
 
@@ -47,6 +50,8 @@ class ImageImport {
   LayerOutput new_output() const;
   Blocks& blocks_of_kind(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
   Status spill_if_full(const Key& key);
+  Status end_run();
+  Status pass_runs_up_to(const Key& key);
   Status write(LayerOutput& output, const KeyRange& keys);
   uint64_t share_id_of(const Version& image);
 
@@ -55,6 +60,9 @@ class ImageImport {
   Blocks slru_blocks_{KeyRange::all_of(KeyKind::kSlruBlock).start, new_output()};
   Blocks rel_blocks_{KeyRange::all_of(KeyKind::kRelBlock).start, new_output()};
   LayerOutput unspilled_ = new_output();  // Writes the keys that are still in memory when finish() is called.
+  std::vector<std::unique_ptr<LayerOutput>> run_outputs_;
+  std::optional<KeyRange> open_run_;  // The keys that the last of them has, until it is finished.
+  std::map<Key, Key> runs_;           // The start and end of each finished run that add() has not passed yet.
   Layout layout_;
   std::map<Key, Version> images_;
   bool has_template_ = false;

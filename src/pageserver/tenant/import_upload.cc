@@ -19,13 +19,15 @@ bool is_plain_relative_path(const std::filesystem::path& path) {
 
 }  // namespace
 
-Status ImportUpload::add_entry(ByteReader& in) {
-  enum : uint8_t { kDirectory = 0, kFile = 1, kContinuation = 2 };
-  const uint8_t kind = in.u8();
-  const std::filesystem::path path = in.text();
-  const ByteView content = in.blob();
-  if (in.failed() || kind > kContinuation || !is_plain_relative_path(path) || (kind == kContinuation && !file_))
-    return fail(ErrorCode::kInvalid, "a batch of files is malformed");
+Status ImportUpload::add_entry(ByteReader& in, const Intercept& intercept) {
+  using enum wire::ImportEntryKind;
+  const wire::ImportEntry entry = wire::read_import_entry(in);
+  const auto& [kind, path, content] = entry;
+  const Error malformed{ErrorCode::kInvalid, "a batch of files is malformed"};
+  if (in.failed() || !is_plain_relative_path(path)) return fail(malformed);
+  HELIUM_ASSIGN(const bool is_handled, intercept ? intercept(entry) : false);
+  if (is_handled) return {};
+  if (kind > kContinuation || (kind == kContinuation && !file_)) return fail(malformed);
   if (kind == kDirectory) return disk_->make_dir(dir_ / path);
   if (kind == kFile) {
     HELIUM_ASSIGN(file_, disk_->create_file(dir_ / path));
@@ -33,11 +35,11 @@ Status ImportUpload::add_entry(ByteReader& in) {
   return file_->append(content);
 }
 
-Status ImportUpload::add_batch(uint64_t number, ByteView batch) {
+Status ImportUpload::add_batch(uint64_t number, ByteView batch, const Intercept& intercept) {
   const MutexLock lock(mutex_);
   if (std::exchange(batches_, std::nullopt) != number) return incomplete_upload();
   if (number == 0) HELIUM_TRY(disk_->make_dirs(dir_));
-  for (ByteReader in(batch); in.remaining() > 0;) HELIUM_TRY(add_entry(in));
+  for (ByteReader in(batch); in.remaining() > 0;) HELIUM_TRY(add_entry(in, intercept));
   batches_ = number + 1;
   return {};
 }

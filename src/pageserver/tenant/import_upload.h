@@ -1,14 +1,7 @@
 // ImportUpload receives the files of an import from a client on another machine. It owns a directory, which it removes
 // when it is destroyed.
 //
-// The files arrive in batches that are numbered from 0. A batch is a sequence of entries (integers are little-endian):
-//
-//   size  field
-//      1  kind: 0 creates a directory, 1 creates a file, and 2 appends to the file that was created last
-//      4  length of the path
-//      n  path, relative to the data directory of PostgreSQL
-//      4  length of the content
-//      n  content
+// The files arrive in batches that are numbered from 0.
 //
 // Nothing is synced, because an upload does not outlive the process. Thread safe.
 
@@ -19,6 +12,8 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/io/disk.h"
+#include <functional>
+#include "common/wire/source/import_batch.h"
 
 namespace helium::pageserver {
 
@@ -30,12 +25,14 @@ class ImportUpload {
   const std::filesystem::path& dir() const { return dir_; }
   // Returns kInvalid for a malformed batch or one that is not the next, and the errors of the disk. After an error, all
   // later calls fail.
-  Status add_batch(uint64_t number, ByteView batch);
+  // `intercept` sees each entry first, and returns true if it has handled it.
+  using Intercept = std::function<Result<bool>(const wire::ImportEntry&)>;
+  Status add_batch(uint64_t number, ByteView batch, const Intercept& intercept = {});
   // Returns kInvalid unless exactly this many batches were added.
   Status check_has_batches(uint64_t count) const;
 
  private:
-  Status add_entry(ByteReader& in) REQUIRES(mutex_);
+  Status add_entry(ByteReader& in, const Intercept& intercept) REQUIRES(mutex_);
 
   const std::shared_ptr<Disk> disk_;
   const std::filesystem::path dir_;

@@ -9,6 +9,8 @@
 #include "common/io/root_helper.h"
 #include "pageserver/server/api_support.h"
 #include "pageserver/ingest/cluster_image.h"
+#include "pageserver/tenant/backup_import.h"
+#include "common/base/text/json.h"
 
 namespace helium::pageserver {
 namespace {
@@ -21,6 +23,12 @@ Error unknown_import(const TenantTimelineId& id) {
 }
 
 std::filesystem::path uploads_dir(const Tenants& tenants) { return tenants.options().data_dir / "uploaded_imports"; }
+
+// The directory's name is random, because an earlier upload for the timeline may still be removing its own.
+std::shared_ptr<ImportUpload> new_upload(const Tenants& tenants) {
+  return std::make_shared<ImportUpload>(tenants.options().store.disk,
+                                        uploads_dir(tenants) / fmt::format("{:016x}", random_u64()));
+}
 
 Result<uint64_t> batch_parameter(const http::Request& request, const std::string& name) {
   const std::string text = request.query.contains(name) ? request.query.at(name) : "";
@@ -47,6 +55,7 @@ std::filesystem::path staged_imports_dir() { return std::filesystem::path(own_cl
 struct Imports::Import {
   Fd staged_dir;  // The path of a staged source may lead through this descriptor.
   ImageProgress progress;
+  std::shared_ptr<BackupImport> backup;
   std::shared_ptr<ImportUpload> upload;  // The import thread releases it when it ends.
   Status outcome;                        // Only the import thread may access this until has_ended is set.
   std::atomic<bool> has_ended{false};
@@ -67,10 +76,8 @@ Status Imports::add_files(const TenantTimelineId& id, uint64_t batch_number, Byt
   std::shared_ptr<ImportUpload> upload;
   {
     const MutexLock lock(mutex_);
-    // The directory's name is random, because an earlier upload for this timeline may still be removing its own.
-    if (!uploads_.contains(id))
-      uploads_[id] = std::make_shared<ImportUpload>(tenants_.options().store.disk,
-                                                    uploads_dir(tenants_) / fmt::format("{:016x}", random_u64()));
+
+    if (!uploads_.contains(id)) uploads_[id] = new_upload(tenants_);
     upload = uploads_.at(id);
   }
   return upload->add_batch(batch_number, batch);
@@ -82,7 +89,14 @@ std::shared_ptr<ImportUpload> Imports::take_upload(const TenantTimelineId& id) {
   return found ? found.mapped() : nullptr;
 }
 
-Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> uploaded_batches) {
+Status Imports::add_backup_files(const TenantTimelineId& id, uint64_t batch_number, ByteView batch) {
+  std::shared_ptr<BackupImport> backup;
+  if (const MutexLock lock(mutex_); imports_.contains(id)) backup = imports_.at(id)->backup;
+  return backup ? backup->add_batch(batch_number, batch) : fail(unknown_import(id));
+}
+
+Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> uploaded_batches,
+                      const std::optional<wire::BackupStart>& backup) {
   const std::shared_ptr<ImportUpload> upload = uploaded_batches ? take_upload(id) : nullptr;
   if (uploaded_batches && !upload) return fail(unknown_import(id));
   if (upload) HELIUM_TRY(upload->check_has_batches(*uploaded_batches));
@@ -98,14 +112,15 @@ Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> upload
   auto added = std::make_shared<Import>();
   NewTimeline request;
   request.id = id.timeline;
-  if (!upload && has_root_helper()) added->staged_dir = open_granted(staged_imports_dir());
+  if (backup) added->backup = std::make_shared<BackupImport>(*backup, new_upload(tenants_));
+  if (!upload && !backup && has_root_helper()) added->staged_dir = open_granted(staged_imports_dir());
   request.import_from = (added->staged_dir ? path_of_descriptor(added->staged_dir) : staged_imports_dir()) /
                         fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
   if (upload) request.import_from = upload->dir();
   request.progress = &added->progress;
   added->upload = upload;
-  const auto work = [tenant, request, self = added.get()] {
-    self->outcome = tenant->import_timeline(request);
+  const auto work = [this, id, tenant, request, self = added.get()] {
+    self->outcome = self->backup ? self->backup->run(tenants_, id, self->progress) : tenant->import_timeline(request);
     self->upload.reset();
     self->has_ended = true;
   };
@@ -156,7 +171,13 @@ void add_import_routes(http::Server& server, Imports& imports) {
     if (request.query.contains("batches")) {
       HELIUM_ASSIGN(batches, batch_parameter(request, "batches"));
     }
-    HELIUM_TRY(imports.start(id, batches));
+    std::optional<wire::BackupStart> backup;
+    try {
+      if (request.query.contains("backup")) backup = parse_json(request.body).get<wire::BackupStart>();
+    } catch (const json::exception& error) {
+      return fail(ErrorCode::kInvalid, error.what());
+    }
+    HELIUM_TRY(imports.start(id, batches, backup));
     return json::object();
   };
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/import",
@@ -164,11 +185,18 @@ void add_import_routes(http::Server& server, Imports& imports) {
   const auto add_files = [&imports](const http::Request& request) -> Result<json> {
     HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
     HELIUM_ASSIGN(const uint64_t number, batch_parameter(request, "batch"));
-    HELIUM_TRY(imports.add_files(id, number, as_bytes(request.body)));
+    const ByteView batch = as_bytes(request.body);
+    HELIUM_TRY(request.path.back() == "backup" ? imports.add_backup_files(id, number, batch)
+                                               : imports.add_files(id, number, batch));
     return json::object();
   };
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/import/files",
                [add_files](const http::Request& request) { return json_response(add_files(request), 200); });
+  // Whoever may write a timeline's WAL decides its content anyway, and only the control plane can start the import.
+  server.route(
+      "POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/import/backup",
+      [add_files](const http::Request& request) { return json_response(add_files(request), 200); },
+      auth::Action::kWriteWal);
   route("GET", 200, [&imports](const TenantTimelineId& id) -> Result<json> {
     HELIUM_ASSIGN(const Imports::State state, imports.state(id));
     return describe_import(state);

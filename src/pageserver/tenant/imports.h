@@ -19,6 +19,7 @@
 #include "common/http/server.h"
 #include "pageserver/tenant/import_upload.h"
 #include "pageserver/tenant/tenants.h"
+#include "common/wire/source/import_batch.h"
 
 namespace helium::pageserver {
 
@@ -40,7 +41,10 @@ class Imports {
   // Starts an import. Returns kNotFound for an unknown tenant, kExists if an import with that id is known, and
   // kUnavailable if too many imports are running or the pageserver is stopping.
   // If `uploaded_batches` is set, the source is the upload, which must consist of that many batches.
-  Status start(const TenantTimelineId& id, std::optional<uint64_t> uploaded_batches = std::nullopt);
+  // If `backup` is set, the source is a base backup that add_backup_files() receives afterwards (backup_import.h).
+  Status start(const TenantTimelineId& id, std::optional<uint64_t> uploaded_batches = std::nullopt,
+               const std::optional<wire::BackupStart>& backup = std::nullopt);
+  Status add_backup_files(const TenantTimelineId& id, uint64_t batch_number, ByteView batch);
   Result<State> state(const TenantTimelineId& id) const;  // Returns kNotFound for an unknown import.
   // Cancels a running import, which stops soon unless only its upload remains. Removes the state of a finished import.
   // Also removes an upload whose import has not started. Returns kNotFound for an unknown import.

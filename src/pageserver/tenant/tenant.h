@@ -77,6 +77,9 @@ struct NewTimeline {
   std::filesystem::path import_from = {};
   ImageProgress* progress = nullptr;  // Optional. Receives the progress of creating a root.
   bool from_template = false;         // If true, a root starts from the project template.
+  // If set, this function imports the content of a root that begins at `fill_lsn`. It needs `progress`.
+  std::function<Status(layer::TimelineStore&)> fill = {};
+  Lsn fill_lsn = {};
 };
 
 class Tenant {

@@ -47,7 +47,7 @@ Result<ClusterImage> image_to_import(const NewTimeline& request, const TenantsOp
 // Returns the retry policy for uploads. Only imports retry, so that a short outage of the object store does not waste
 // hours of work.
 layer::TenantStore::ShouldRetry upload_retry_policy(const NewTimeline& request) {
-  if (request.import_from.empty()) return {};
+  if (request.import_from.empty() && !request.fill) return {};
   return [&request, retries = 0](const Error& error) mutable {
     const bool is_final =
         error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
@@ -108,6 +108,9 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 }
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
+  if (request.fill)
+    return stores_.create({.timeline_id = request.id, .start_lsn = request.fill_lsn}, request.fill,
+                          upload_retry_policy(request));
   std::shared_ptr<const ProjectTemplate> project;
   std::optional<ClusterImage> own_image;
   if (request.from_template) {

@@ -41,6 +41,9 @@ struct SourceProblem {
 };
 HELIUM_FIELDS(SourceProblem, id, level, message, fix)
 
+// The id of the problem that lasts until the next copy, and prevents a cutover.
+inline constexpr const char* kUnreadablePages = "unreadable_pages";
+
 struct SourceRole {
   std::string name{};
   uint32_t oid = 0;
@@ -75,9 +78,13 @@ struct SourceCheck {
   uint64_t size_bytes = 0;
   SourceCatalog catalog{};
   std::vector<SourceProblem> problems{};
+  // The control plane compares these fields with its own installation.
+  int minor_version = 0;
+  std::vector<std::string> extensions{};
+  std::vector<std::string> collation_versions{};  // Of the libraries that are in use: "libc 2.36", "icu 153.120".
 };
-HELIUM_FIELDS(SourceCheck, mode, address, pg_version, system_id, has_checksums, is_standby, size_bytes, catalog,
-              problems)
+HELIUM_FIELDS(SourceCheck, minor_version, extensions, collation_versions, mode, address, pg_version, system_id,
+              has_checksums, is_standby, size_bytes, catalog, problems)
 
 // A PostgreSQL timeline of the source, and the position at which it begins.
 struct SourceTimeline {
