@@ -121,7 +121,7 @@ Status read_mode(const json& object, EndpointSpec& spec) {
   HELIUM_ASSIGN(spec.pageserver_apis, address_list(object, "pageserver_apis"));
   if (spec.pageserver_apis.empty()) return field_error("pageserver_apis", "is missing");
   HELIUM_ASSIGN(spec.primary_apis, address_list(object, "primary_apis"));
-  if (spec.mode == EndpointMode::kStandby) return {};
+  if (spec.mode != EndpointMode::kStatic) return {};
   HELIUM_ASSIGN(const std::string lsn, text_field(object, "lsn"));
   HELIUM_ASSIGN(spec.lsn, parse_lsn(lsn));
   return {};

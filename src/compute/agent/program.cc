@@ -1,4 +1,4 @@
-// compute_ctl: runs one endpoint. See src/compute/agent/README.md.
+#include "compute/agent/program.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -231,7 +231,7 @@ Status enter_sandbox(int credentials_fd) {
 
 Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
                 bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits, const SizeOptions& size,
-                const SandboxOptions& sandbox, int credentials_fd, bool needs_lease) {
+                const SandboxOptions& sandbox, int credentials_fd, bool needs_lease, Follow follow) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd cancel_pipe;
@@ -245,6 +245,8 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   const DirWatch dir(endpoint_dir);
   HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
+  if ((spec.mode == EndpointMode::kFollower) != (follow != nullptr))
+    return fail(ErrorCode::kInvalid, "this program cannot run an endpoint of that mode");
   spec.warm_start = warm_start;
   spec.disk_limits = disk_limits;
   apply_size(size, spec);
@@ -264,6 +266,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
     HELIUM_TRY(chown_tree(".", *user, "endpoint.json"));
     HELIUM_TRY(drop_privileges(*user));
   }
+  if (follow != nullptr) return follow(spec);
   become_subreaper();
   SharedMemoryDir::remove_orphans_if_low_on_space();
   HELIUM_TRY(restore_saved_settings("."));
@@ -310,21 +313,20 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
 }
 
 }  // namespace
-}  // namespace helium::agent
 
 constexpr int kExitUsage = 2;
 
-int main(int argc, char** argv) {
-  helium::block_stop_signals();
-  helium::take_ready_pipe();
-  helium::ProgramOptions app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
-  app.add_version("compute_ctl " HELIUM_VERSION);
+int run_endpoint_program(int argc, char** argv, const char* version, Follow follow) {
+  block_stop_signals();
+  take_ready_pipe();
+  ProgramOptions app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
+  app.add_version(version);
   std::string endpoint_dir, credentials, primary_lock;
   bool check_only = false, takes_over = false, needs_lease = false;
-  const helium::ProgramOption dir = app.add_option("--endpoint-dir", endpoint_dir,
-                                                   "Directory of the endpoint. It must contain "
-                                                   "endpoint.json.");
-  app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
+  const ProgramOption dir = app.add_option("--endpoint-dir", endpoint_dir,
+                                           "Directory of the endpoint. It must contain "
+                                           "endpoint.json.");
+  app.add_option("--credentials", credentials, auth::kCredentialsHelp);
   app.add_option("--primary-lock", primary_lock,
                  "Absolute path of an empty file that all primaries of the timeline on this machine share. A new "
                  "primary uses it to find and kill the PostgreSQL of older ones.");
@@ -335,18 +337,18 @@ int main(int argc, char** argv) {
   app.add_flag("--take-over", takes_over,
                "Take the timeline over from a running primary. Tests the settings first, "
                "and cancels the take-over if stdin is closed before the election is won.");
-  helium::agent::WarmStartOptions warm_start;
+  WarmStartOptions warm_start;
   app.add_flag("--cold", warm_start.starts_cold,
                "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
                "given.");
   app.add_flag("--prewarm", warm_start.prewarms, "Fetch the timeline's hot blocks in the background.");
-  helium::agent::DiskLimits disk_limits;
+  DiskLimits disk_limits;
   app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,
                  "Maximum total size of temporary files, in bytes. 0 derives the limit from the disk.");
   app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
                  "Disk space that the cache and temporary files must leave free, in bytes.");
-  helium::agent::SizeOptions size;
-  const helium::ProgramOption limit_file = app.add_option(
+  SizeOptions size;
+  const ProgramOption limit_file = app.add_option(
       "--memory-limit-file", size.memory_limit_file,
       "File with the endpoint's memory limit in bytes. Each PostgreSQL process may allocate half of it.");
   app.add_option(
@@ -354,7 +356,7 @@ int main(int argc, char** argv) {
       "Pause instead of stopping when idle, so that the node can freeze the endpoint. A request to resume must have this text.");
   app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.").needs(limit_file);
   app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.").needs(limit_file);
-  helium::agent::SandboxOptions sandbox;
+  SandboxOptions sandbox;
   int credentials_fd = -1;
   bool checks_sandbox = false;
   app.add_option("--sandbox-disk-bytes", sandbox.disk_bytes, "Run the endpoint in a sandbox with a disk of this size.")
@@ -377,9 +379,10 @@ int main(int argc, char** argv) {
     warm_start.starts_cold = true;
     warm_start.saves_cache = false;
   }
-  using helium::agent::report_outcome;
-  if (check_only) return report_outcome(helium::agent::check_spec());
-  if (checks_sandbox) return report_outcome(helium::agent::check_sandbox(endpoint_dir));
-  return report_outcome(helium::agent::run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits,
-                                           size, sandbox, credentials_fd, needs_lease));
+  if (check_only) return report_outcome(check_spec());
+  if (checks_sandbox) return report_outcome(check_sandbox(endpoint_dir));
+  return report_outcome(run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits, size, sandbox,
+                            credentials_fd, needs_lease, follow));
 }
+
+}  // namespace helium::agent

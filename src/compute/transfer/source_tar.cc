@@ -16,7 +16,7 @@ class TarReader {
  public:
   explicit TarReader(const ChunkReader& next) : next_(next) {}
 
-  Result<bool> unpack(const std::string& destination, ScratchCopy& copy) {
+  Result<bool> read_members(const std::string& destination, const std::function<Status(const TarMember&)>& visit) {
     for (const auto support :
          {archive_read_support_format_tar, archive_read_support_filter_gzip, archive_read_support_filter_lz4,
           archive_read_support_filter_zstd, archive_read_support_filter_xz, archive_read_support_filter_bzip2})
@@ -31,10 +31,15 @@ class TarReader {
       if ((read != ARCHIVE_OK && read != ARCHIVE_WARN) || !archive_entry_pathname(member)) return fail(last_error());
       HELIUM_ASSIGN(const std::string path, member_path(archive_entry_pathname(member)));
       HELIUM_ASSIGN(const std::string destination_path, member_path(destination + path));
-      if (is_needed(destination_path))
-        HELIUM_TRY(unpack_member(member, destination_path, copy));
-      else if (archive_entry_filetype(member) == AE_IFREG)
-        HELIUM_TRY(note_config(destination_path, copy));
+      using enum TarMember::Type;
+      const auto mode = archive_entry_filetype(member);
+      const char* const target = archive_entry_symlink(member);
+      const TarMember::Type type = mode == AE_IFDIR                                      ? kDirectory
+                                   : target                                              ? kSymbolicLink
+                                   : mode == AE_IFREG && !archive_entry_hardlink(member) ? kFile
+                                                                                         : kOther;
+      HELIUM_TRY(visit({type, destination_path, target ? target : "", static_cast<uint64_t>(archive_entry_size(member)),
+                        read_member_chunks()}));
     }
   }
 
@@ -58,25 +63,6 @@ class TarReader {
               .hint = "Take the backup again."});
   }
 
-  Status unpack_member(archive_entry* member, const std::string& path, ScratchCopy& copy) {
-    const auto type = archive_entry_filetype(member);
-    if (type == AE_IFDIR) return copy.add_dir(path);
-    if (const auto tablespace = tablespace_of(path); tablespace && archive_entry_symlink(member)) {
-      copy.add_location(*tablespace, archive_entry_symlink(member));
-      return {};
-    }
-    if (type != AE_IFREG || archive_entry_hardlink(member))
-      return fail(ErrorCode::kInvalid, fmt::format("tar member '{}' is not a regular file or directory", path),
-                  "Use a tar file created by pg_basebackup.");
-    return copy.add_file(path, read_member_chunks());
-  }
-
-  Status note_config(const fs::path& path, ScratchCopy& copy) {
-    if (path.parent_path().parent_path() == "pg_replslot") copy.config().slots.insert(path.parent_path().filename());
-    const bool is_config = std::ranges::find(kConfigFiles, path.string()) != std::end(kConfigFiles);
-    return is_config ? copy.add_config_file(path, read_member_chunks()) : Status();
-  }
-
   ChunkReader read_member_chunks() {
     return ChunkReader([this]() -> Result<ByteView> {
       const la_ssize_t bytes_read = archive_read_data(tar_.get(), buffer_.data(), buffer_.size());
@@ -90,6 +76,27 @@ class TarReader {
   Bytes buffer_ = Bytes(kChunkBytes);
   const std::unique_ptr<archive, int (*)(archive*)> tar_{archive_read_new(), archive_read_free};
 };
+
+Status note_config(const TarMember& member, ScratchCopy& copy) {
+  const fs::path path = member.path;
+  if (path.parent_path().parent_path() == "pg_replslot") copy.config().slots.insert(path.parent_path().filename());
+  const bool is_config = std::ranges::find(kConfigFiles, member.path) != std::end(kConfigFiles);
+  return is_config ? copy.add_config_file(path, member.content) : Status();
+}
+
+Status unpack_member(const TarMember& member, ScratchCopy& copy) {
+  using enum TarMember::Type;
+  if (!is_needed(member.path)) return member.type == kFile ? note_config(member, copy) : Status();
+  if (member.type == kDirectory) return copy.add_dir(member.path);
+  if (const auto tablespace = tablespace_of(member.path); tablespace && member.type == kSymbolicLink) {
+    copy.add_location(*tablespace, member.link_target);
+    return {};
+  }
+  if (member.type != kFile)
+    return fail(ErrorCode::kInvalid, fmt::format("tar member '{}' is not a regular file or directory", member.path),
+                "Use a tar file created by pg_basebackup.");
+  return copy.add_file(member.path, member.content);
+}
 
 Status unpack_file(const fs::path& file, const std::string& destination, ScratchCopy& copy) {
   HELIUM_ASSIGN(const ChunkReader next, read_file_chunks(file));
@@ -127,7 +134,12 @@ Result<std::map<std::string, fs::path>> tars_in(const fs::path& dir) {
 }  // namespace
 
 Result<bool> unpack_tar(const ChunkReader& next, const std::string& destination, ScratchCopy& copy) {
-  return TarReader(next).unpack(destination, copy);
+  return read_tar(next, destination, [&](const TarMember& member) { return unpack_member(member, copy); });
+}
+
+Result<bool> read_tar(const ChunkReader& next, const std::string& destination,
+                      const std::function<Status(const TarMember&)>& visit) {
+  return TarReader(next).read_members(destination, visit);
 }
 
 Status copy_tars(const fs::path& source, ScratchCopy& copy) {

@@ -17,6 +17,17 @@ Status copy_dir(const std::filesystem::path& dir, const CheckVersion& check_vers
 // Unpacks one tar of a whole data directory, or pg_basebackup's tars. For the latter, `source` is their directory or
 // base.tar.
 Status copy_tars(const std::filesystem::path& source, ScratchCopy& copy);
+struct TarMember {
+  enum class Type { kFile, kDirectory, kSymbolicLink, kOther } type;
+  std::string path;  // It lies inside the data directory.
+  std::string link_target;
+  uint64_t bytes;
+  ChunkReader content;
+};
+// Calls `visit` for each member. The other arguments and the result are as for unpack_tar().
+Result<bool> read_tar(const ChunkReader& next, const std::string& destination,
+                      const std::function<Status(const TarMember&)>& visit);
+
 // Unpacks one tar, which may be compressed, to `destination` (see tar_destination()). Returns whether the tar had an
 // end-of-archive marker. PostgreSQL 14 does not send one.
 Result<bool> unpack_tar(const ChunkReader& next, const std::string& destination, ScratchCopy& copy);

@@ -19,6 +19,7 @@
 #include "common/wire/relay/relay.h"
 #include "common/wire/term_range.h"
 #include "compute/agent/sandbox/gateway_client.h"
+#include "common/wire/source/import_batch.h"
 
 namespace helium::agent {
 namespace {
@@ -41,9 +42,26 @@ Result<std::string> receive_through(auth::Channel& agent, std::string_view end) 
     std::array<std::byte, kGatewayRequestBytesMax> buffer;
     HELIUM_ASSIGN(const size_t size, agent.recv_some(buffer, kGatewayTimeout));
     text += as_text(ByteView(buffer).first(size));
-    if (text.size() > kGatewayRequestBytesMax) return forbidden();
+    if (text.size() > kGatewayRequestBytesMax && !text.contains(end)) return forbidden();
   }
   return text;
+}
+
+// Returns the body of the HTTP request that begins with `request`.
+Result<std::string> receive_batch(auth::Channel& agent, const std::string& request) {
+  constexpr std::string_view kHeader = "Content-Length: ";
+  const size_t header = request.find(kHeader);
+  const size_t size =
+      header == request.npos ? 0 : std::strtoull(request.c_str() + header + kHeader.size(), nullptr, 10);
+  std::string body = request.substr(request.find("\r\n\r\n") + 4);
+  if (size == 0 || size > 2 * wire::kImportBatchBytes) return forbidden();
+  size_t received = body.size();
+  for (body.resize(size); received < size;) {
+    HELIUM_ASSIGN(const size_t more,
+                  agent.recv_some(std::as_writable_bytes(std::span(body)).subspan(received), kGatewayTimeout));
+    received += more;
+  }
+  return body;
 }
 
 // If `socket` is given, the agent uses it instead of its connection to the gateway.
@@ -78,9 +96,10 @@ Result<auth::Channel> connect_blocking(const std::string& dir, std::string_view 
   return auth::Channel(std::move(socket));
 }
 
-// Repeats one of the two HTTP requests that an agent needs. The bytes are not forwarded, because a daemon shows its
+// Repeats one of the HTTP requests that an agent needs. The bytes are not forwarded, because a daemon shows its
 // metrics, which describe all tenants, to any client on its machine.
-Status repeat_api_request(auth::Channel& agent, const HostPort& server, const TenantTimelineId& id) {
+Status repeat_api_request(auth::Channel& agent, const HostPort& server, const EndpointSpec& spec) {
+  const TenantTimelineId& id = spec.timeline;
   HELIUM_ASSIGN(const std::string request, receive_through(agent, "\r\n\r\n"));
   std::string path = fmt::format("/v1/tenant/{}/timeline/{}", to_string(id.tenant), to_string(id.timeline)), body;
   if (request.starts_with("POST " + path + "/lsn_lease ")) {
@@ -88,6 +107,10 @@ Status repeat_api_request(auth::Channel& agent, const HostPort& server, const Te
     body = request.substr(request.find("\r\n\r\n") + 4);
     if (!body.ends_with('}')) body += receive_through(agent, "}").value_or("");
     if (body.empty() || is_nested_too_deeply(body)) return forbidden();
+  } else if (const std::string prefix = "POST " + path + "/import/backup?batch=";
+             spec.mode == EndpointMode::kFollower && request.starts_with(prefix)) {
+    path += fmt::format("/import/backup?batch={}", std::strtoull(request.c_str() + prefix.size(), nullptr, 10));
+    HELIUM_ASSIGN(body, receive_batch(agent, request));
   } else if (!request.starts_with("GET " + path + " ")) {
     return forbidden();
   }
@@ -149,7 +172,7 @@ Status Gateway::connect_to_storage(auth::Channel& agent, const std::string& addr
   HELIUM_ASSIGN(const HostPort server, parse_host_port(address));
   if (known.storage_apis.contains(address)) {
     HELIUM_TRY(report_success(agent));
-    (void)repeat_api_request(agent, server, spec_.timeline);
+    (void)repeat_api_request(agent, server, spec_);
     return {};
   }
   if (!known.storage.contains(address)) return forbidden();

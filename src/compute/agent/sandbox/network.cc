@@ -12,6 +12,7 @@
 #include "common/process/process.h"
 #include "common/sandbox/addresses.h"
 #include "common/sandbox/bubblewrap.h"
+#include "common/io/process_tree.h"
 
 namespace helium::agent {
 namespace {
@@ -27,7 +28,22 @@ void add_machine_address(const sockaddr* address, std::set<wire::IpAddress>& add
   addresses.insert(bytes);
 }
 
+// Returns the pid of the sandbox's first process, which bubblewrap reports as {"child-pid": N, ...}.
+Result<pid_t> read_first_pid(const Fd& pipe) {
+  std::string text;
+  for (char c; ::read(pipe.get(), &c, 1) == 1 && c != '}';) text += c;
+  pid_t pid = 0;
+  if (std::sscanf(text.c_str(), R"( { "child-pid": %d)", &pid) == 1) return pid;
+  return fail(ErrorCode::kIo, "bubblewrap could not create the sandbox");
+}
+
 }  // namespace
+
+Result<PipeEnds> open_pipe_ends() {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create a pipe", errno);
+  return PipeEnds{Fd(ends[0]), Fd(ends[1])};
+}
 
 Status SandboxNetwork::update_rules() {
   HELIUM_ASSIGN(const sandbox::ClusterAddresses cluster, sandbox::read_cluster_addresses(addresses_file_));
@@ -51,7 +67,7 @@ Status SandboxNetwork::update_rules() {
   return {};
 }
 
-Status SandboxNetwork::start(pid_t process) {
+Status SandboxNetwork::connect(pid_t process) {
   const std::string name = dir_ / "net", pid_file = dir_ / "pasta.pid";
   HELIUM_TRY(open_file(name, O_CREAT | O_RDONLY));
   if (::mount(fmt::format("/proc/{}/ns/net", process).c_str(), name.c_str(), nullptr, MS_BIND, nullptr) != 0)
@@ -85,6 +101,26 @@ Status SandboxNetwork::start(pid_t process) {
     std::this_thread::sleep_for(std::chrono::milliseconds(2));
   }
   return {};
+}
+
+Result<pid_t> SandboxNetwork::spawn(sandbox::Sandbox& sandbox, process::SpawnOptions command) {
+  HELIUM_ASSIGN(PipeEnds info, open_pipe_ends());
+  HELIUM_ASSIGN(const PipeEnds start, open_pipe_ends());  // The agent starts when this pipe is closed.
+  if (!egress_.is_none()) {
+    sandbox.add_file("/etc/resolv.conf", fmt::format("nameserver {}\n", sandbox::kDnsAddress));
+    sandbox.add_options(
+        {"--info-fd", std::to_string(info.write_end.get()), "--block-fd", std::to_string(start.read_end.get())});
+    command.inherited_fds.insert(command.inherited_fds.end(), {info.write_end.get(), start.read_end.get()});
+  }
+  HELIUM_TRY(sandbox.wrap(command));
+  HELIUM_ASSIGN(const pid_t pid, process::spawn(command));
+  if (egress_.is_none()) return pid;
+  info.write_end.reset();
+  const Result<pid_t> first = read_first_pid(info.read_end);
+  const Status connected = first ? connect(*first) : fail(first.error());
+  if (connected) return pid;
+  kill_descendants(pid, std::chrono::seconds(10));
+  return fail(connected.error());
 }
 
 }  // namespace helium::agent

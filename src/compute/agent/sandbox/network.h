@@ -1,7 +1,7 @@
 // SandboxNetwork connects a sandbox to the destinations of its egress policy. pasta(1) carries the packets, and
 // nftables filters them inside the sandbox's namespace, where the tenant has no right to change the rules.
 //
-// pasta ends with the thread that has called start(). Errors are kIo, or kInvalid if a tool is missing. The class is
+// pasta ends with the thread that has called spawn(). Errors are kIo, or kInvalid if a tool is missing. The class is
 // not thread safe.
 
 #pragma once
@@ -12,8 +12,14 @@
 #include <string>
 
 #include "common/sandbox/egress.h"
+#include "common/sandbox/bubblewrap.h"
 
 namespace helium::agent {
+
+struct PipeEnds {
+  Fd read_end, write_end;
+};
+Result<PipeEnds> open_pipe_ends();
 
 class SandboxNetwork {
  public:
@@ -21,12 +27,14 @@ class SandboxNetwork {
   SandboxNetwork(sandbox::Egress egress, std::filesystem::path addresses_file, std::filesystem::path private_dir)
       : egress_(std::move(egress)), addresses_file_(std::move(addresses_file)), dir_(std::move(private_dir)) {}
 
-  // Connects the network namespace of `process`.
-  Status start(pid_t process);
+  // Starts the command in the sandbox, once that is connected. Returns the pid as Sandbox::wrap() describes it.
+  Result<pid_t> spawn(sandbox::Sandbox& sandbox, process::SpawnOptions command);
   // Adapts the rules to the current addresses of the cluster's machines. It may wait for DNS.
   Status update_rules();
 
  private:
+  Status connect(pid_t process);
+
   const sandbox::Egress egress_;
   const std::filesystem::path addresses_file_, dir_;
   std::set<wire::IpAddress> machines_;  // It only grows, so a failed DNS query opens nothing.

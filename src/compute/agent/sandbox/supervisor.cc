@@ -48,15 +48,6 @@ constexpr std::chrono::seconds kSandboxImmediateStopTimeout{6};
 // An agent can pretend to make progress for ever, so a fast stop also has a fixed limit.
 constexpr std::chrono::seconds kSandboxFastStopTimeout{300};
 
-struct PipeEnds {
-  Fd read_end, write_end;
-};
-Result<PipeEnds> open_pipe_ends() {
-  int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create a pipe", errno);
-  return PipeEnds{Fd(ends[0]), Fd(ends[1])};
-}
-
 // Removing a directory also detaches what other mount namespaces have mounted on it. Source: mount_namespaces(7).
 void remove_sandbox_mounts() {
   for (const char* path : {wire::kSocketDir, kPrivateDir}) ::umount2(path, MNT_DETACH);
@@ -152,15 +143,6 @@ void end_sandbox_processes() {
   while (::wait(nullptr) > 0 || errno == EINTR) continue;
 }
 
-// Returns the pid of the sandbox's first process, which bubblewrap reports as {"child-pid": N, ...}.
-Result<pid_t> read_first_pid(const Fd& pipe) {
-  std::string text;
-  for (char c; ::read(pipe.get(), &c, 1) == 1 && c != '}';) text += c;
-  pid_t pid = 0;
-  if (std::sscanf(text.c_str(), R"( { "child-pid": %d)", &pid) == 1) return pid;
-  return fail(ErrorCode::kIo, "bubblewrap could not create the sandbox");
-}
-
 class Supervisor {
  public:
   Supervisor(const EndpointSpec& spec, const SandboxOptions& options) : spec_(spec), options_(options) {}
@@ -242,23 +224,7 @@ class Supervisor {
       command.environment->push_back(fmt::format("{}={}", kReadyPipeVariable, ready_pipe.load()));
       command.inherited_fds.push_back(ready_pipe);
     }
-    HELIUM_ASSIGN(PipeEnds info, open_pipe_ends());
-    HELIUM_ASSIGN(const PipeEnds start, open_pipe_ends());  // The agent starts when this pipe is closed.
-    if (!egress_.is_none()) {
-      sandbox.add_file("/etc/resolv.conf", fmt::format("nameserver {}\n", sandbox::kDnsAddress));
-      sandbox.add_options(
-          {"--info-fd", std::to_string(info.write_end.get()), "--block-fd", std::to_string(start.read_end.get())});
-      command.inherited_fds.insert(command.inherited_fds.end(), {info.write_end.get(), start.read_end.get()});
-    }
-    HELIUM_TRY(sandbox.wrap(command));
-    HELIUM_ASSIGN(const pid_t pid, process::spawn(command));
-    if (egress_.is_none()) return pid;
-    info.write_end.reset();
-    const Result<pid_t> first = read_first_pid(info.read_end);
-    const Status connected = first ? network.start(*first) : fail(first.error());
-    if (connected) return pid;
-    kill_descendants(pid, std::chrono::seconds(10));
-    return fail(connected.error());
+    return network.spawn(sandbox, std::move(command));
   }
 
   const EndpointSpec& spec_;
