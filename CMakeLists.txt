@@ -109,8 +109,9 @@ foreach(component
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
     follower/base
+    follower
     node/limits node/daemons node/endpoints node/relay node/supervisor
-    control/store control/election control/clients control/features/backup control/core control/restore
+    control/store control/election control/clients control/features/backup control/core control/features/sources control/restore
     control/features/jobs control/features/people control/features/merges control/features/mcp
     control/features/copies control/features/upgrade control/features/webhooks control/features/verification
     control/nodes control/placement control/controller control/findings
@@ -122,7 +123,7 @@ add_dependencies(programs helium_vfs)
 # Builds what the cluster of ./quickstart runs.
 add_custom_target(demo)
 add_dependencies(demo helium_bin helium_control_bin helium_proxy_bin helium_diff_bin helium_transfer_bin compute_ctl_bin
-                 helium_node_bin helium_vfs pageserver_bin safekeeper_bin storage_broker_bin)
+                 helium_follower_bin helium_node_bin helium_vfs pageserver_bin safekeeper_bin storage_broker_bin)
 add_subdirectory(tools)
 add_subdirectory(bench)
 include(cmake/install.cmake)

@@ -36,6 +36,8 @@ tags:
   - {name: Logs}
   - {name: Usage}
   - {name: API keys}
+  - name: Sources
+    description: The outside servers that projects [follow](../guides/follow-production.md).
   - {name: Webhooks}
   - name: JWKS
     description: The key sets with which the proxy [verifies tokens](../guides/jwt.md).
@@ -2378,6 +2380,172 @@ paths:
         '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
         default: {$ref: '#/components/responses/Error'}
 
+  /sources/check:
+    post:
+      tags: [Sources]
+      summary: Check a source
+      description: It changes nothing.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                source: {$ref: '#/components/schemas/SourceOptions'}
+                project: {type: object, properties: {org_id: {type: string}}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  check: {$ref: '#/components/schemas/SourceCheck'}
+        default: {$ref: '#/components/responses/Error'}
+  /sources:
+    post:
+      tags: [Sources]
+      summary: Create a project that follows a source
+      description: Its branch `main` can be branched when the operation has finished. If the copy fails, the project is deleted.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                source: {$ref: '#/components/schemas/SourceOptions'}
+                project: {type: object, properties: {name: {type: string}, org_id: {type: string}, history_retention_seconds: {type: integer}}}
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  source: {$ref: '#/components/schemas/Source'}
+                  project: {$ref: '#/components/schemas/Project'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+  /sources/{source_id}:
+    parameters: [{name: source_id, in: path, required: true, schema: {type: string}, description: The id that the project had.}]
+    delete:
+      tags: [Sources]
+      summary: Give up on the slot of a deleted project
+      description: Only the operator can do this.
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  slot_dropped: {type: boolean}
+                  keeps_trying: {type: boolean}
+                  sql: {type: string, description: Removes the slot by hand.}
+        default: {$ref: '#/components/responses/Error'}
+  /projects/{project_id}/source:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Sources]
+      summary: Get the status of the source
+      description: Viewers get no address, error or problems.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  source: {$ref: '#/components/schemas/Source'}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Sources]
+      summary: Pause, resume or change the source
+      description: Unless the source stays paused, it is checked again.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                source:
+                  type: object
+                  properties:
+                    paused: {type: boolean}
+                    copy: {type: boolean, description: Starts a new copy.}
+                    url: {type: string}
+                    ca_certificate: {type: string, description: It needs `url` too.}
+                    copy_bytes_per_second: {type: integer}
+                    accepted_risks: {type: array, items: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  source: {$ref: '#/components/schemas/Source'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Sources]
+      summary: Stop following, and drop the slot
+      description: The branch keeps its data, and stays read-only.
+      x-key: owner
+      parameters: [{name: force, in: query, schema: {type: boolean}, description: Gives up if the source cannot be reached.}]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  slot_dropped: {type: boolean}
+                  keeps_trying: {type: boolean}
+                  sql: {type: string, description: Removes the slot by hand.}
+        default: {$ref: '#/components/responses/Error'}
+  /projects/{project_id}/source/cutover:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Sources]
+      summary: Cut over, or rehearse that
+      description: In physical mode, the source must have `is_shut_down`.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                rehearsal: {type: boolean, description: Only starts a child that expires after a day.}
+                force: {type: boolean, description: Accepts that the last commits may be missing.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  source: {$ref: '#/components/schemas/Source'}
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
   /projects/{project_id}/webhooks:
     parameters: [{$ref: '#/components/parameters/project_id'}]
     get:
@@ -3993,6 +4161,7 @@ components:
           enum: [init, ready, resetting, archived]
           description: The state. Only the request for a single branch reports `archived`.
         default: {type: boolean, description: Whether this is the project's default branch.}
+        has_source: {type: boolean, description: The branch has the data of an outside server and is read-only.}
         protected: {type: boolean, description: Whether the branch is protected.}
         logical_size:
           type: integer
@@ -4717,6 +4886,51 @@ components:
         url: {type: string, description: The URL for clients.}
         status: {type: string, description: Always `active`.}
         settings: {$ref: '#/components/schemas/DataApiSettings'}
+    SourceOptions:
+      type: object
+      required: [url]
+      properties:
+        url: {type: string, description: A PostgreSQL URI with the password. It is stored encrypted and never returned.}
+        ca_certificate: {type: string, description: The authority that verifies the server as PEM.}
+        mode: {type: string, enum: [auto, physical, logical]}
+        copy_bytes_per_second: {type: integer, description: The rate limit of a copy. The default is none.}
+        accepted_risks: {type: array, items: {type: string}, description: Ids of problems with the level `risk`.}
+    SourceProblem:
+      type: object
+      properties:
+        id: {type: string}
+        level: {type: string, enum: [note, warning, risk, blocker]}
+        message: {type: string}
+        fix: {type: string, description: SQL to run on the source. It may be empty.}
+    SourceCheck:
+      type: object
+      properties:
+        mode: {type: string, enum: [physical, logical]}
+        address: {type: string}
+        pg_version: {type: integer}
+        is_standby: {type: boolean}
+        size_bytes: {type: integer}
+        problems: {type: array, items: {$ref: '#/components/schemas/SourceProblem'}}
+        can_follow: {type: boolean, description: There is no blocker and all risks are accepted.}
+    Source:
+      type: object
+      properties:
+        branch_id: {type: string}
+        mode: {type: string, enum: [physical, logical]}
+        state: {type: string, enum: [copying, connecting, following, paused, needs_copy, removing, cut_over]}
+        lsn: {type: string, description: The position of the source that is durable in Helium.}
+        lag_bytes: {type: integer}
+        lag_seconds: {type: number}
+        complete_until: {type: string, format: date-time, description: The branch has all commits before this time.}
+        retained_bytes: {type: integer, description: The WAL that the slot holds on the source.}
+        copied_bytes: {type: integer}
+        copy_bytes: {type: integer}
+        is_shut_down: {type: boolean, description: The source has stopped cleanly and Helium has all of its WAL.}
+        address: {type: string}
+        slot: {type: string}
+        accepted_risks: {type: array, items: {type: string}}
+        problems: {type: array, items: {$ref: '#/components/schemas/SourceProblem'}}
+        error: {type: string}
     Webhook:
       type: object
       properties:

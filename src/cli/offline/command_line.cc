@@ -172,6 +172,7 @@ constexpr Declaration kDeclarations[] = {
     {add_database_commands, "database"},
     {add_diff_commands, "diff row-history"},
     {add_merge_commands, "merge merge-request merge-rule undo"},
+    {add_source_commands, "source"},
     {add_webhook_commands, "webhook"},
     {add_context_commands, ""},
     {add_tenant_commands, "tenant"},

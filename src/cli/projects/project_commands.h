@@ -15,6 +15,7 @@ void add_masking_commands(CommandLine& line);
 void add_role_commands(CommandLine& line);
 void add_database_commands(CommandLine& line);
 void add_webhook_commands(CommandLine& line);
+void add_source_commands(CommandLine& line);
 
 // If `arguments` are those of `helium branch psql`, removes the first option that helium does not know and everything
 // after it, and saves them for psql. Call it before parsing.

@@ -1,4 +1,4 @@
-add_component(api UNOPTIMIZED PRECOMPILED control DEPS admin core nodes controller copies upgrade jobs merges diff_file merge_report people mcp webhooks http FUZZED input.cc monitoring/time_series.cc)
+add_component(api UNOPTIMIZED PRECOMPILED control DEPS admin core nodes controller copies sources upgrade jobs merges diff_file merge_report people mcp webhooks http FUZZED input.cc monitoring/time_series.cc)
 
 # Compiles the OpenAPI description into the program (openapi.h). The relative URL stands for the server that sends it.
 set(description_file ${PROJECT_SOURCE_DIR}/docs/reference/openapi.yaml)

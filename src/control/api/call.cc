@@ -33,7 +33,7 @@ state::Endpoint Call::endpoint(const std::string& id) {
   const TenantId tenant = project().id;
   // An endpoint of another project gets the same response as one that does not exist.
   state::Endpoint found = control::find_endpoint_by_id(cluster, id).value_or(state::Endpoint());
-  if (found.tenant != tenant) reject_request(kObjectNotFound, "endpoint not found");
+  if (found.tenant != tenant || found.is_follower()) reject_request(kObjectNotFound, "endpoint not found");
   branch(found.branch_id);
   return found;
 }

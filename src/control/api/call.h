@@ -59,6 +59,7 @@ Routes schedule_routes();
 Routes consumption_routes();
 Routes jwks_routes();
 Routes webhook_routes();
+Routes source_routes();
 Routes data_api_routes();
 Routes log_routes();
 Routes sign_in_routes();
@@ -95,6 +96,10 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
 void submit_schema_only_branch(Call& call);
 // Plans a snapshot of the branch that the path names. Call it within submit().
 state::TimelineConfig& plan_snapshot(Call& call, control::Operation& operation, const BranchSource& source);
+// Checks that storage can take a new project, and gives the call's operation its id. Returns its pageserver.
+uint64_t prepare_new_project(Call& call);
+// Adds that project without a branch. `input` is the request's `project`. Call it within submit().
+state::TenantConfig& add_project(Call& call, control::Operation& operation, uint64_t pageserver, const Input& input);
 // Applies the fields of `input`, which is the request's `project`, to `tenant`. Call it within submit().
 void change_project(Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input);
 // Returns a primary without a branch that has the project's default options.

@@ -46,6 +46,7 @@
 #include "control/features/verification/drill_worker.h"
 #include "control/api/monitoring/scraping.h"
 #include "control/core/computes/replaced_primaries.h"
+#include "control/features/sources/physical_copy.h"
 
 namespace helium::api {
 namespace {
@@ -145,6 +146,7 @@ Status serve_cluster(control::Engine& engine) {
 
   control::use_engine_for_commands(engine);
   engine.set_step_handler(control::StepKind::kCopy, {control::build_copied_timeline});
+  engine.set_step_handler(control::StepKind::kCopySource, {sources::copy_source});
   engine.set_step_handler(control::StepKind::kUpgrade,
                           {control::build_upgraded_timeline, control::begin_upgrade_step, control::clean_up_upgrade});
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());

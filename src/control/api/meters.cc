@@ -115,7 +115,7 @@ void StorageMeter::measure(const state::Cluster& cluster) {
   written_.clear();
   for (const state::Endpoint& endpoint : running) {
     const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
-    if (endpoint.is_primary() && series_.contains(id)) written_.insert(id);
+    if (endpoint.may_write_wal() && series_.contains(id)) written_.insert(id);
   }
   unmeasured_.insert(written_.begin(), written_.end());
   std::map<TenantId, std::vector<TenantTimelineId>> due;

@@ -15,6 +15,7 @@
 #include "control/nodes/node_api.h"
 #include "control/api/monitoring/sampler.h"
 #include "control/findings/publisher.h"
+#include "control/features/sources/reconciler.h"
 
 namespace helium::api {
 namespace {
@@ -80,6 +81,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
 
   add_chart_reconcilers(engine);
+  sources::add_source_reconciler(engine, metrics);
   add(
       "findings", 5s,
       [](HealthMeter& meter, findings::Publisher& publisher, const state::Cluster& cluster) {

@@ -167,6 +167,7 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
                                          {"default", timeline->id == default_timeline},
                                          {"primary", timeline->id == default_timeline},
                                          {"protected", branch.is_protected},
+                                         {"has_source", branch.has_source},
                                          {"pg_version", timeline->pg_version},
                                          {"init_source", "parent-data"}});
     add_times(view, branch.created_at, branch.updated_at);
@@ -197,7 +198,8 @@ json endpoint_views(Call& call, const std::vector<state::Endpoint>& endpoints) {
   json views = json::array();
   for (const state::Endpoint& endpoint : endpoints) {
     const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), endpoint.branch_id);
-    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time) continue;
+    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time || endpoint.is_follower())
+      continue;
     const state::ApiSettings& service = endpoint.api_settings;
     const state::ComputeState state = control::compute_state(call.cluster, endpoint);
     const bool is_idle = state == state::ComputeState::kStopped || state == state::ComputeState::kFenced ||

@@ -11,6 +11,8 @@
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
 #include "control/store/history_timelines.h"
+#include "common/base/threads/mutex.h"
+#include "common/state/error_codes.h"
 
 namespace helium::clients {
 namespace {
@@ -19,6 +21,26 @@ constexpr auto kIngestTimeout = std::chrono::seconds(30);
 // Ingest counts as stalled after this long without progress.
 constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
+Mutex source_times_mutex;
+std::map<TimelineId, state::UnixMillis> source_times GUARDED_BY(source_times_mutex);
+
+// A follower that keeps up reports the present time within a few seconds.
+bool wait_for_source_time(const TimelineId& timeline, Timestamp time) {
+  const state::UnixMillis wanted = time.time_since_epoch() / std::chrono::milliseconds(1);
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
+    if (const MutexLock lock(source_times_mutex); source_times[timeline] > wanted) return true;
+    if (state::unix_millis() - wanted > 10'000) return false;
+  }
+}
+
+Result<Lsn> query_lsn_at(const state::ClusterConfig& config, const TenantTimelineId& id, Timestamp time) {
+  std::string text = format_timestamp(time);
+  text.replace(text.find(' '), 1, "T").replace(text.find('+'), 3, "Z");
+  HELIUM_ASSIGN(const auto response,
+                call_pageserver(config, "GET", timeline_path(id) + "/get_lsn_by_timestamp?timestamp=" + text));
+  return lsn_field(response, "lsn");
+}
+
 Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
                    const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
@@ -26,13 +48,16 @@ Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, c
     return fail(ErrorCode::kInvalid, fmt::format("time {} is in the future", format_timestamp(time)),
                 "Check the time zone.");
   }
+  const bool is_complete = !timeline.branch.has_source || wait_for_source_time(timeline.id, time);
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
-  std::string in_url = format_timestamp(time);
-  in_url.replace(in_url.find(' '), 1, "T").replace(in_url.find('+'), 3, "Z");
-  HELIUM_ASSIGN(const auto response,
-                call_pageserver(config, "GET",
-                                timeline_path({tenant, timeline.id}) + "/get_lsn_by_timestamp?timestamp=" + in_url));
-  return lsn_field(response, "lsn");
+  const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
+  HELIUM_ASSIGN(const Lsn last_commit, is_complete ? Lsn::max() : query_lsn_at(config, {tenant, timeline.id}, now));
+  HELIUM_ASSIGN(const Lsn lsn, query_lsn_at(config, {tenant, timeline.id}, time));
+  if (lsn < last_commit) return lsn;
+  return fail(kInvalidRequest,
+              fmt::format("branch '{}' may lack commits that its source made before {}", timeline.branch_name,
+                          format_timestamp(time)),
+              "Choose an earlier time, or none for the newest data that it has.");
 }
 
 const state::TimelineConfig* earlier_history(const state::ClusterConfig& config, const TenantId& tenant,
@@ -58,6 +83,11 @@ Result<BranchPoint> point_at(const state::ClusterConfig& config, const TenantId&
 }
 
 }  // namespace
+
+void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until) {
+  const MutexLock lock(source_times_mutex);
+  source_times[timeline] = std::max(source_times[timeline], std::min(complete_until, state::unix_millis()));
+}
 
 Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
   const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;

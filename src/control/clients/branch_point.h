@@ -18,6 +18,10 @@ struct PointInTime {
 Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& ancestor, const PointInTime& point_in_time);
 
+// Records that a followed timeline has all commits of its source before this time. A time after its last commit
+// resolves only up to there. Thread safe.
+void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until);
+
 // An LSN in a branch's history that a lease protects from garbage collection for ten minutes.
 struct LeasedPoint {
   Lsn lsn;  // The LSN to read at.

@@ -126,6 +126,12 @@ Status check_unprotected(const state::TimelineConfig& timeline) {
                        "Run 'helium branch unprotect' first, or set its 'protected' field to false through the API.");
 }
 
+Status check_has_no_source(const state::TimelineConfig& timeline) {
+  if (!timeline.branch.has_source) return {};
+  return refuse_branch(timeline, "has the data of an outside server, and is read-only",
+                       "Create a branch of it, and use that.");
+}
+
 Status check_not_moving(const state::TenantConfig& tenant) {
   if (!tenant.moving_to) return {};
   return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
@@ -239,6 +245,7 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
                          "that shares no history with the other",
                          "To get newer data into a copy, create another copy.");
   for (const state::TimelineConfig* each : {&other, &target}) {
+    HELIUM_TRY(check_has_no_source(*each));
     HELIUM_TRY(check_unprotected(*each));
     lock_branch(operation, "create_branch", *each);
     // A timeline that is still being created has no endpoints to stop, and `is_closed` already keeps any from starting.
@@ -318,6 +325,10 @@ void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, c
 
 std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {
   if (tenant.moving_to) return {};
+  // The client must be able to read why the first copy of a source has failed.
+  if (tenant.timelines.size() == 1 && tenant.timelines.front().branch.has_source &&
+      tenant.timelines.front().branch.is_purging && now.at - tenant.project.deleted.at < 30'000)
+    return {};
   if (tenant.project.deleted)
     return is_purge_due(tenant.project, now, recovery_ms) ? std::vector<ExpiryTask>{{.is_purge = true}}
                                                           : std::vector<ExpiryTask>();

@@ -20,6 +20,8 @@ const state::TimelineConfig& default_branch(const state::TenantConfig& tenant);
 // Fails if no endpoint may start on the timeline, because it is deleted, a snapshot, or being restored or deleted.
 Status check_may_start(const state::TenantConfig& tenant, const state::TimelineConfig& timeline);
 Status check_unprotected(const state::TimelineConfig& timeline);
+// Fails if only an outside server may change the branch.
+Status check_has_no_source(const state::TimelineConfig& timeline);
 // Fails if the tenant is being moved to another pageserver.
 Status check_not_moving(const state::TenantConfig& tenant);
 // Fails if the branch is deleted or has an expiry time.

@@ -1,1 +1,1 @@
-add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller)
+add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller sources)

@@ -11,8 +11,28 @@
 #include "control/core/endpoints/wake_failures.h"
 #include "control/core/computes/node_calls.h"
 #include "node/daemons/certificates.h"
+#include "control/features/sources/records.h"
 
 namespace helium::findings {
+
+namespace {
+
+void add_source_findings(const state::Cluster& cluster, Findings& findings) {
+  for (const sources::Source& source : sources::list_sources(cluster).value_or(std::vector<sources::Source>())) {
+    for (const sources::SourceAlert& alert :
+         sources::load_alerts(cluster, source.tenant).value_or(std::vector<sources::SourceAlert>())) {
+      for (const KindId id : std::initializer_list<KindId>{"source_stopped", "source_slot_left", "source_after_cutover",
+                                                           "source_lags", "source_notice"}) {
+        if (id.kind.id != alert.kind) continue;
+        Finding& added = findings.add(id, alert.message);
+        added.project_id = to_string(source.tenant);
+        added.branch_id = source.branch_id;
+      }
+    }
+  }
+}
+
+}  // namespace
 
 Observations observe(const state::Cluster& cluster) {
   auto storage = std::async(clients::check_storage_health, cluster.config);
@@ -51,6 +71,7 @@ Findings judge(const state::Cluster& cluster, const Observations& observed, Scop
     added.project_id = to_string(endpoint->tenant);
   }
   add_branch_findings(cluster, observed.storage, findings);
+  add_source_findings(cluster, findings);
   add_backup_findings(cluster, observed.recovery_point, findings);
   add_certificate_findings(own, node::find_expiring_certificates(cluster), findings);
   if (observed.nodes.has_leader && config.nodes.size() > 1)

@@ -116,6 +116,7 @@ void inspect_project(const state::Cluster& cluster, const state::TenantConfig& t
     findings.add("project_broken", fmt::format("timeline {} is broken: {}", id, reason));
   const auto is_up = [&](uint64_t id) { return storage.safekeepers_up.contains(id) && storage.safekeepers_up.at(id); };
   for (const state::TimelineConfig& timeline : tenant.timelines) {
+    if (timeline.creation) continue;
     if (!timeline.members.empty() && 2 * std::ranges::count_if(timeline.members, is_up) <= std::ssize(timeline.members))
       continue;
     const std::string conflict = clients::describe_history_conflict(cluster.config, tenant.id, timeline);

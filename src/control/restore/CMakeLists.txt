@@ -1,1 +1,1 @@
-add_component(restore UNOPTIMIZED PRECOMPILED control DEPS core backup nodes)
+add_component(restore UNOPTIMIZED PRECOMPILED control DEPS sources core backup nodes)

@@ -36,6 +36,7 @@
 #include "control/store/state_files.h"
 #include "node/daemons/daemons.h"
 #include "common/object_store/read_only_store.h"
+#include "control/features/sources/records.h"
 
 namespace helium::restore {
 namespace {
@@ -299,6 +300,7 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
     for (state::TenantConfig& tenant : config.tenants.change_all())
       tenant.assignment = std::max(tenant.assignment, uint64_t{record.incarnation} << 32);
     if (!config.has_network()) HELIUM_TRY(take_all_endpoints(cluster));
+    HELIUM_TRY(sources::stage_pause_of_all_sources(cluster));  // The original cluster may still use the slots.
     record.step = RestoreStep::kConfigured;
     cluster.stage(backup::restore_document(record));
     return {};

@@ -149,7 +149,7 @@ Result<Rows> SourceConnection::query(const std::string& sql, int columns) {
   if (PQsendQuery(get(), sql.c_str()) == 0) return fail(last_error());
   const Result<PgResult> result = next_result();
   if (result || !sqlstate_.empty()) (void)next_result();  // Reads the end of the response.
-  HELIUM_TRY(result);
+  if (!result) return fail(result.error());
   const PGresult* const table = result->get();
   if (PQnfields(table) < columns) return fail(last_error());
   Rows rows(PQntuples(table));

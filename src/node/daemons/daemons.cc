@@ -113,8 +113,8 @@ Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
 // Extracts the final error line of a program that failed ("compute_ctl: …"), which makes the remaining log
 // unnecessary. Returns an empty string if there is none, or if the message has more than one line.
 std::string final_error_line(const std::string& tail) {
-  for (const char* program :
-       {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy", "helium_node"}) {
+  for (const char* program : {"compute_ctl", "helium_follower", "pageserver", "safekeeper", "storage_broker",
+                              "helium_control", "helium_proxy", "helium_node"}) {
     const std::string begin = fmt::format("  {}: ", program);
     const size_t at = tail.starts_with(begin) ? 0 : tail.rfind("\n" + begin);
     if (at == std::string::npos) continue;

@@ -95,7 +95,7 @@ std::optional<pid_t> find_local_agent(const state::ClusterDir& cluster, const st
       ::lstat((files.dir / "compute_ctl.lock").c_str(), &file) != 0)
     return std::nullopt;
   for (const pid_t holder : lock_holders(file.st_ino)) {
-    if (const std::optional<pid_t> pid = process::adopt_if_daemon("compute_ctl", files, holder)) return pid;
+    if (const std::optional<pid_t> pid = process::adopt_if_daemon(agent_program(endpoint), files, holder)) return pid;
   }
   return std::nullopt;
 }
@@ -181,7 +181,7 @@ Status wait_for_local_agent(const state::ClusterDir& cluster, const state::Endpo
 }
 
 auth::Claims compute_claims(const state::Endpoint& endpoint, uint64_t start_number, state::NodeId node) {
-  return {.role = endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader,
+  return {.role = endpoint.may_write_wal() ? auth::Role::kCompute : auth::Role::kReader,
           .number = start_number,
           .timeline = {endpoint.tenant, endpoint.timeline},
           .node = node};

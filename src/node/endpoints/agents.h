@@ -14,6 +14,10 @@
 
 namespace helium::node {
 
+inline const char* agent_program(const state::Endpoint& endpoint) {
+  return endpoint.is_follower() ? "helium_follower" : "compute_ctl";
+}
+
 Status write_registration(const state::ClusterDir& cluster, const std::string& name, const std::string& content);
 // Returns a URI with which `user` ("NAME" or "NAME:PASSWORD") connects without the proxy. `user` and `database` must be
 // percent-encoded. Without a TCP port, the URI names the Unix socket, which only the cluster's owner can use.

@@ -72,7 +72,7 @@ void free_space_for_launch(const state::ClusterDir& cluster, const state::Endpoi
 
 Result<LaunchedCompute> spawn_agent(const state::ClusterDir& cluster, const state::Endpoint& endpoint, bool takes_over,
                                     const std::vector<std::string>& flags) {
-  HELIUM_ASSIGN(const fs::path program, state::sibling_program("compute_ctl"));
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program(agent_program(endpoint)));
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   LaunchedCompute launched;
   std::error_code error;

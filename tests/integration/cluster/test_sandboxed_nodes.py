@@ -12,6 +12,7 @@ import pytest
 from harness.cluster import wait_until
 from harness.nodes import NodeCluster
 from harness.sandboxes import attack, check_later_isolation, create_neighbour, isolation_options, pgbench_without_errors
+from harness.sources import Followed, servers  # noqa: F401
 from s3_server import S3Server
 
 # The test itself has these addresses, and is the router and the DNS server of the hosts.
@@ -136,3 +137,27 @@ def test_isolation_can_be_turned_on_later_for_all_nodes(cgroup, network):
         finally:
             cluster.destroy()
         cluster.check_logs()
+
+
+@pytest.mark.long
+def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster, outside, servers):  # noqa: F811
+    source = servers.primary(listen_addresses="0.0.0.0")
+    source.pgbench_init()
+
+    def check(host):
+        return cluster.api.send("POST", "/sources/check", {"source": {"url": source.url().replace(f"127.0.0.1:{source.pg_port}", host)}})
+
+    for host in (f"{OUTSIDE['private']}:{source.pg_port}", f"rebind.example:{source.pg_port}", f"{cluster.host.address}:5454"):
+        assert "Is the server running on that host" in check(host)[1]["message"]
+    main = Followed.add(cluster.api, source.url().replace("127.0.0.1", "public.example"))
+    cluster.join("b", "compute")
+    cluster.wait_until_healthy()
+    [follower] = cluster.host.disk.glob(".helium/endpoints/follower-*")
+    cluster.helium("endpoint", "move", follower.name, "b")
+    source.sql("CREATE TABLE t AS SELECT 1 AS n")
+    main.catch_up(source)
+    cluster.hosts["b"].crash()
+    source.sql("INSERT INTO t VALUES (2)")
+    main.catch_up(source)
+    assert main.child().sql("SELECT sum(n) FROM t") == 3
+    assert "dropped its slot" in main.command("remove")

@@ -15,7 +15,7 @@ import tarfile
 
 from harness.cluster import BIN, PG_BIN, PG_VERSION, ROOT
 
-PROGRAMS = ["helium", "helium_control", "helium_node", "helium_proxy", "helium_diff", "helium_transfer", "compute_ctl", "pageserver",
+PROGRAMS = ["helium", "helium_control", "helium_node", "helium_proxy", "helium_diff", "helium_follower", "helium_transfer", "compute_ctl", "pageserver",
             "safekeeper", "storage_broker", "libhelium_vfs.so"]
 SYSTEM_PROGRAMS = ["sh", "env", "timeout", "cat", "rm", "sleep", "sync", "touch", "locale", "curl", "jq", "etcd"]
 SYSTEM_DIRS = [PG_BIN.parent, f"/usr/share/postgresql/{PG_VERSION}", "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"]

@@ -51,7 +51,7 @@ def route_of(method, path, load=description):
 def is_for_console(method, path):
     """Returns True for the routes of the console and its users. Neon's description lacks most of them."""
     template = route_of(method, path)
-    return bool(template and {"Console", "People", "Sign-in", "Webhooks"} & set(description()["paths"][template][method.lower()]["tags"]))
+    return bool(template and {"Console", "People", "Sign-in", "Sources", "Webhooks"} & set(description()["paths"][template][method.lower()]["tags"]))
 
 
 def make_validator(schema, document):

@@ -31,7 +31,7 @@ def install(prefix):
 def test_every_installed_program_prints_the_version(temp_dir):
     programs = [path for path in install(temp_dir / "usr").iterdir() if path.suffix != ".so"]
     assert {program.name for program in programs} == {
-        "compute_ctl", "helium", "helium_control", "helium_diff", "helium_node", "helium_proxy", "helium_transfer", "layer_dump",
+        "compute_ctl", "helium", "helium_control", "helium_diff", "helium_follower", "helium_node", "helium_proxy", "helium_transfer", "layer_dump",
         "pageserver", "safekeeper", "storage_broker", "wal_dump"}
     for program in [*programs, temp_dir / "usr/bin/helium"]:
         assert subprocess.check_output([program, "--version"], text=True) == f"{program.name} {VERSION}\n"

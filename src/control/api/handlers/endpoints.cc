@@ -205,6 +205,7 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
   if (is_primary && (call.find_primary(timeline) || !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(kObjectConflict, "a read_write endpoint already exists on this branch");
+  or_throw(control::check_has_no_source(timeline));
   check_restricted_endpoints(call, operation, timeline);
 
   state::Endpoint endpoint = default_endpoint(call, call.project(), state::readable_id("ep", hex(random_id_bytes())));

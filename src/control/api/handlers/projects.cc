@@ -81,25 +81,17 @@ void create_project(Call& call) {
   }
   control::DatabaseLocale locale = read_locale(call, input, version);
   if (locale.name.empty()) locale = {"libc", "C.UTF-8"};  // The template has this one.
-  const Result<uint64_t> pageserver = clients::choose_pageserver_for_new_tenant(call.cluster);
-  if (!pageserver) throw control::pageserver_outage(pageserver.error());
-  if (const Status majority = clients::check_safekeeper_majority(config); !majority)
-    throw control::safekeeper_outage(majority.error());
-  call.operation.tenant = random_id<TenantId>();
+
+  const uint64_t pageserver = prepare_new_project(call);
   // Wait longer, because initdb is slow and some clients never poll the operation.
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
-    state::TenantConfig& tenant = config.tenants.emplace_back(
-        state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
-    tenant.project = {.name = state::readable_id("project", operation.id),
-                      .stores_passwords = input["store_passwords"].flag(true)};
-    tenant.project.settings.org_id = choose_organization(call, input["org_id"]);
+    state::TenantConfig& tenant = add_project(call, operation, pageserver, input);
     state::TimelineConfig& root = tenant.timelines.emplace_back(state::TimelineConfig{
         .id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
     operation.branch_id = root.branch_name = root.branch.id = state::readable_id("br", to_string(root.id));
     or_reject(control::rename_branch(tenant, root, input["branch"]["name"].text("main")));
     operation.action = "create_timeline";
-    operation.holds = {to_string(tenant.id)};
     operation.steps = {{control::StepKind::kCreateTimeline, root.id}};
     change_project(call, tenant, operation, input);
     stage_initial_catalog(call, tenant, input["branch"], locale, now);
@@ -184,6 +176,26 @@ json get_operation(Call& call) {
 }
 
 }  // namespace
+
+uint64_t prepare_new_project(Call& call) {
+  const Result<uint64_t> pageserver = clients::choose_pageserver_for_new_tenant(call.cluster);
+  if (!pageserver) throw control::pageserver_outage(pageserver.error());
+  if (const Status majority = clients::check_safekeeper_majority(call.cluster.config); !majority)
+    throw control::safekeeper_outage(majority.error());
+  call.operation.tenant = random_id<TenantId>();
+  return *pageserver;
+}
+
+state::TenantConfig& add_project(Call& call, control::Operation& operation, uint64_t pageserver, const Input& input) {
+  state::ClusterConfig& config = call.cluster.config;
+  state::TenantConfig& tenant = config.tenants.emplace_back(
+      state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(pageserver)).id});
+  tenant.project = {.name = state::readable_id("project", operation.id),
+                    .stores_passwords = input["store_passwords"].flag(true)};
+  tenant.project.settings.org_id = choose_organization(call, input["org_id"]);
+  operation.holds = {to_string(tenant.id)};
+  return tenant;
+}
 
 Routes project_routes() {
   using enum Permission;

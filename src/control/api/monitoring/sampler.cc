@@ -101,7 +101,7 @@ void sample_endpoint(const state::Cluster& cluster, const state::Endpoint& endpo
 void sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
   std::map<TenantId, std::vector<state::Endpoint>> by_project;
   for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
-    if (!state::is_temporary(endpoint)) by_project[endpoint.tenant].push_back(endpoint);
+    if (!state::is_temporary(endpoint) && !endpoint.is_follower()) by_project[endpoint.tenant].push_back(endpoint);
   }
   for (const auto& [tenant, endpoints] : by_project) {
     engine.start_task({"charts"}, to_string(tenant), [endpoints](state::Cluster& own) {

@@ -31,9 +31,9 @@ uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const T
 
 Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known,
                                      std::optional<uint64_t> latest_term) {
-  if (latest_term && endpoint.is_primary()) {
+  if (latest_term && endpoint.may_write_wal()) {
     highest_known = std::max(highest_known, *latest_term / wire::kTermsPerStart);
-  } else if (endpoint.is_primary()) {
+  } else if (endpoint.may_write_wal()) {
     // The new start number must exceed that of every earlier primary. The local counter and the safekeepers may both
     // have been restored from older copies, so also derive a lower bound from the pageserver's latest term.
     const TenantTimelineId id{endpoint.tenant, endpoint.timeline};

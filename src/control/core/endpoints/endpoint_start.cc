@@ -56,6 +56,7 @@ Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
                             to_string(endpoint.timeline)),
                 fmt::format("Run 'helium endpoint stop {} --destroy', then create the endpoint again.", endpoint.name));
   }
+  if (timeline->creation && endpoint.is_follower()) return {};  // It finds out where the timeline begins.
   if (timeline->creation)
     return fail(kObjectLocked, fmt::format("branch '{}' is still being created", endpoint.branch_name),
                 "Try again when its creation has finished.");
@@ -70,6 +71,7 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
   const TimelineId last_timeline =
       state::decode_endpoint(node::read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
   const state::TimelineConfig& timeline = *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
+  if (timeline.creation) return {};
   for (const TimelineId& newer :
        {state::recorded_timeline(cluster.dir(), timeline.branch).value_or(timeline.id), last_timeline}) {
     const std::string problem = clients::describe_unregistered_timeline(cluster.config, {endpoint.tenant, newer});
@@ -372,6 +374,9 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
   const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   if (timeline == nullptr || (endpoint.is_point_in_time && endpoint.name.starts_with(kCopySourcePrefix))) return {};
   const state::TenantConfig& tenant = *cluster.config.find_tenant(endpoint.tenant);
+  if (endpoint.is_follower() && !timeline->branch.has_source) return fail(kNotAllowed, "the branch follows no source");
+  // A primary would win the next election, and end the source's history.
+  if (!endpoint.is_follower() && !endpoint.is_point_in_time) HELIUM_TRY(check_has_no_source(*timeline));
   // A static endpoint may read a history timeline, under the rules of the branch whose history that is.
   if (endpoint.mode == EndpointMode::kStatic) timeline = &state::current_timeline_of(tenant, *timeline);
   // A job may read a snapshot, and a deleted branch that others descend from.

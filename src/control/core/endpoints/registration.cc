@@ -83,7 +83,8 @@ json inherited_fields(const state::Cluster& cluster, const Endpoint& endpoint) {
                 {"replication", inherited.logical_replication},
                 {"superuser", inherited.superuser}}}};
   // A temporary endpoint serves people who may only read, and rehearsals. Neither may have effects elsewhere.
-  if (cluster.config.isolation.enabled && !is_temporary(endpoint)) fields["egress"] = inherited.egress;
+  if (cluster.config.isolation.enabled && !is_temporary(endpoint))
+    fields["egress"] = endpoint.is_follower() ? cluster.config.isolation.source_egress : inherited.egress;
   if (const auto effective = effective_pg_settings(cluster.config, endpoint.tenant, endpoint.settings);
       effective != endpoint.settings)
     fields["effective_settings"] = effective;

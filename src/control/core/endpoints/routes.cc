@@ -74,7 +74,8 @@ std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, co
                                        const PendingWork& pending) {
   std::vector<Endpoint> endpoints;
   for (const Endpoint& endpoint : registered) {
-    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time) endpoints.push_back(endpoint);
+    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time && !endpoint.is_follower())
+      endpoints.push_back(endpoint);
   }
   for (const Endpoint& endpoint : pending.endpoints) {
     if (endpoint.branch_id != timeline.branch.id || endpoint.mode == EndpointMode::kStatic) continue;

@@ -326,7 +326,8 @@ Step put_endpoint_step(const Endpoint& endpoint) {
 void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
   for (const Endpoint& endpoint : endpoints_on(cluster, id)) {
-    if (!state::is_rehearsal_id(endpoint.branch_id)) registrations.push_back(put_endpoint_step(endpoint).input);
+    if (!state::is_rehearsal_id(endpoint.branch_id) && !endpoint.is_follower())
+      registrations.push_back(put_endpoint_step(endpoint).input);
   }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
 }

@@ -31,6 +31,7 @@ void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeli
   timeline.creation.reset();
   mark_deleted(tenant, timeline, now);
   timeline.branch.is_purging = true;
+  timeline.branch.is_protected = false;
   if (tenant.timelines.size() > 1) return;
   tenant.project.deleted = now;
   tenant.project.is_purging = true;
@@ -92,14 +93,16 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }
-  if (const Step* copy = step.kind == StepKind::kCopy ? &step : operation.find_step(StepKind::kUpgrade);
+  if (const Step* copy = step.kind == StepKind::kCopy || step.kind == StepKind::kCopySource
+                             ? &step
+                             : operation.find_step(StepKind::kUpgrade);
       copy && !outcome) {
     ++operation.failures;
     operation.has_failed = true;
     return abandon_copy(*tenant, operation, *copy, now);
   }
-  const bool creates =
-      step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy;
+  const bool creates = step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kUpgrade ||
+                       step.kind == StepKind::kCopy || step.kind == StepKind::kCopySource;
   // A failed creation step counts as successful if the creation is already finished.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;

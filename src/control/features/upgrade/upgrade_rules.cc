@@ -12,6 +12,7 @@ namespace helium::control {
 Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineId source, UpgradeOptions options,
                     std::string name) {
   state::TimelineConfig &old_timeline = *tenant.find_timeline(source), &new_timeline = tenant.timelines.back();
+  HELIUM_TRY(check_has_no_source(old_timeline));
   if (options.pg_version <= old_timeline.pg_version) {
     return fail(kNotAllowed,
                 fmt::format("branch '{}' already has PostgreSQL {}", old_timeline.branch_name, old_timeline.pg_version),

@@ -1,0 +1,1 @@
+add_component(sources UNOPTIMIZED PRECOMPILED control DEPS core)

@@ -1,0 +1,82 @@
+#include "follower/commands.h"
+
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <iostream>
+#include "common/io/privileges.h"
+#include "common/process/spawn.h"
+#include "compute/agent/sandbox/network.h"
+#include "follower/base/inspection.h"
+#include "follower/physical/preflight.h"
+
+namespace helium::follower {
+namespace {
+
+using nlohmann::json;
+
+Result<json> check_source(const wire::SourceOrder& order) {
+  HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options));
+  HELIUM_ASSIGN(wire::SourceCheck check, inspect_server(server));
+  if (order.options.mode == wire::SourceMode::kLogical)
+    return fail(ErrorCode::kInvalid, "this release has no logical mode");
+  HELIUM_TRY(check_physical(server, order, check));
+  return json(check);
+}
+
+// After a failover, each host can have a slot.
+Result<json> remove_from_source(const wire::SourceOrder& order) {
+  HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
+  json result{{"error", ""}, {"accepts_writes", false}};
+  const auto remove_on = [&](const Parameters& host) -> Status {
+    HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options, host));
+    HELIUM_ASSIGN(const auto row,
+                  server.query_row("SELECT pg_is_in_recovery(), system_identifier FROM pg_control_system()", 2));
+    if (row[0] == "f" && row[1] == order.system_id) result["accepts_writes"] = true;
+    return drop_physical_slot(server, order.slot);
+  };
+  for (const Parameters& host : each_host(parameters))
+    if (const Status removed = remove_on(host); !removed) result["error"] = removed.error().message;
+  return result;
+}
+
+Result<json> run_here(const std::string& command) {
+  const rlimit memory{512 << 20, 512 << 20};  // A hostile server can send rows without end.
+  ::setrlimit(RLIMIT_DATA, &memory);
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
+  if (user) HELIUM_TRY(drop_privileges(*user));
+  const auto order = json::parse(std::cin).get<wire::SourceOrder>();
+  return command == "check" ? check_source(order) : remove_from_source(order);
+}
+
+// Returns only if the sandbox cannot be created.
+Result<json> run_in_sandbox(const std::vector<std::string>& arguments) {
+  constexpr const char* kPrivateDir = "/dev/shm";
+  if (::unshare(CLONE_NEWNS) != 0 || ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0 ||
+      ::mount("helium", kPrivateDir, "tmpfs", MS_NOSUID, "size=1m,mode=0700") != 0)
+    return fail_errno("could not mount a file system", errno);
+  HELIUM_ASSIGN(const sandbox::Egress egress, sandbox::parse_egress(arguments[1]));
+  sandbox::Sandbox sandbox(sandbox::kFirstUid + ::getpid());
+  agent::SandboxNetwork network(egress, arguments[2], kPrivateDir);
+  HELIUM_ASSIGN(
+      const pid_t pid,
+      network.spawn(
+          sandbox, {.argv = {sandbox.add_own_program(std::filesystem::read_symlink("/proc/self/exe")), arguments[0]}}));
+  while (::waitpid(pid, nullptr, 0) < 0 && errno == EINTR) continue;
+  std::_Exit(0);
+}
+
+}  // namespace
+
+int run_command(const std::vector<std::string>& arguments) {
+  ::alarm(50);
+  const Result<json> result = arguments.size() == 3 ? run_in_sandbox(arguments) : run_here(arguments[0]);
+  const json output =
+      result ? json{{"result", *result}} : json{{"message", result.error().message}, {"hint", result.error().hint}};
+  std::cout << output.dump(-1, ' ', false, json::error_handler_t::replace);
+  return 0;
+}
+
+}  // namespace helium::follower

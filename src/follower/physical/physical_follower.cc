@@ -1,0 +1,258 @@
+#include "follower/physical/physical_follower.h"
+
+#include <thread>
+#include <fmt/format.h>
+#include "common/base/log.h"
+#include "common/base/threads/periodic_task.h"
+#include "common/pg/wal/wal_position.h"
+#include "common/redo/side_effects.h"
+#include "follower/base/inspection.h"
+#include "follower/physical/backup_wal.h"
+#include "follower/physical/base_copy.h"
+#include "follower/physical/history.h"
+#include "follower/physical/preflight.h"
+#include "follower/physical/wal_receiver.h"
+
+namespace helium::follower {
+namespace {
+
+using namespace std::chrono_literals;
+using wire::FollowerState;
+
+constexpr const char* kNewCopyHint = "If that is intended, run 'helium source resume --copy'.";
+
+class PhysicalFollower {
+ public:
+  PhysicalFollower(const agent::EndpointSpec& spec, Exchange& exchange, WalSink& sink)
+      : spec_(spec), exchange_(exchange), sink_(sink) {}
+
+  [[noreturn]] void run() {
+    if (order_.needs_copy && order_.start_lsn.is_valid())
+      end_in(FollowerState::kCopyFailed, "the follower was restarted");
+    for (int failures = 0;;) {
+      exchange_.note_progress();
+      order_ = *exchange_.order();
+      has_streamed_ = false;
+      const Status followed = follow_one_connection();
+      order_ = *exchange_.order();
+      if (has_streamed_) failures = 0;
+      const std::string error = followed ? "" : followed.error().full_text();
+      if (const auto copied = copy_ ? copy_->end_lsn() : std::nullopt; !copied)
+        end_in(FollowerState::kCopyFailed, copied.error().message);
+      if (!followed && order_.needs_copy &&
+          (!copy_ || failures == 20 || followed.error().code != ErrorCode::kUnavailable))
+        end_in(FollowerState::kCopyFailed, error);
+      if (fork_lsn_) end_in(FollowerState::kForked, error);
+      if (!followed && followed.error().code == ErrorCode::kLsnTooOld) end_in(FollowerState::kNeedsCopy, error);
+      if (!followed) report_failure(error);
+      std::this_thread::sleep_for(followed ? 20ms : seen_down_at_ ? 200ms : std::min(100ms * ++failures, 3000ms));
+    }
+  }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  // The control plane removes a follower in such a state.
+  [[noreturn]] void end_in(FollowerState state, const std::string& error) {
+    log::info("cannot follow the source on this timeline", {{"why", error}});
+    exchange_.update([&](wire::SourceReport& report) {
+      report.state = state;
+      report.error = error;
+      report.fork_lsn = fork_lsn_.value_or(Lsn());
+      report.is_shut_down = false;
+    });
+    for (;; exchange_.note_progress()) std::this_thread::sleep_for(1s);
+  }
+
+  // A primary counts as shut down for as long as frequent attempts prove that it does not run.
+  void report_failure(const std::string& error) {
+    const bool is_down = (error.contains("Connection refused") || error.contains("is shutting down")) &&
+                         !error.contains("timeout") && !error.contains("No route");
+    if (seen_down_at_ && Clock::now() - *seen_down_at_ > 3s) seen_down_at_.reset();
+    if (seen_down_at_ && is_down) seen_down_at_ = Clock::now();
+    exchange_.update([&](wire::SourceReport& report) {
+      if (report.error != error) log::info("cannot follow the source at the moment", {{"why", error}});
+      report.state = FollowerState::kConnecting;
+      report.error = error;
+      report.is_shut_down = is_down && seen_down_at_;
+    });
+  }
+
+  Status follow_one_connection() {
+    if (!order_.needs_copy || copy_) HELIUM_TRY(sink_.prepare());
+    HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order_.options, {{"replication", "true"}}));
+    seen_down_at_.reset();
+    exchange_.update([](wire::SourceReport& report) { report.is_shut_down = false; });
+    same_host_ = {{"host", PQhost(server.get())},
+                  {"hostaddr", PQhostaddr(server.get())},
+                  {"port", PQport(server.get())},
+                  {"target_session_attrs", "any"}};
+    HELIUM_ASSIGN(const auto identity, server.query_row("IDENTIFY_SYSTEM", 3));
+    if (identity[0] != order_.system_id || server.pg_version() != spec_.pg_version)
+      return fail(ErrorCode::kInvalid, "the address now leads to another or an upgraded cluster", kNewCopyHint);
+    HELIUM_ASSIGN(const Lsn server_end, parse_lsn(identity[2]));
+    HELIUM_TRY(accept_history(server, static_cast<uint32_t>(std::strtoul(identity[1].c_str(), nullptr, 10))));
+    if (server_end < sink_.end_lsn())
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("the source's WAL ends at {}, and the branch already has it up to {}",
+                              to_string(server_end), to_string(sink_.end_lsn())),
+                  "A standby will catch up. If the source was restored, run 'helium source resume --copy'.");
+    HELIUM_ASSIGN(const SourceHealth health, inspect(/*creates_slot=*/true));
+    if (order_.needs_copy && !copy_) return start_copy(std::move(server));
+    return stream(server, server_end, health);
+  }
+
+  // The history is stored before any WAL of a new timeline, so that a later follower knows whose WAL the branch has.
+  Status accept_history(SourceConnection& server, uint32_t timeline) {
+    HELIUM_ASSIGN(const auto file, timeline > 1 ? server.query_row(fmt::format("TIMELINE_HISTORY {}", timeline), 2)
+                                                : std::vector<std::string>(2));
+    HELIUM_ASSIGN(const wire::SourceHistory history, parse_history(file[1], timeline));
+    const HistoryVerdict verdict = compare_histories(order_.history, sink_.end_lsn(), history);
+    if (verdict.kind == HistoryVerdict::kOutdated)
+      return fail(ErrorCode::kUnavailable, "the server has missed a failover that the branch has followed",
+                  kNewCopyHint);
+    if (verdict.kind == HistoryVerdict::kForked) {
+      fork_lsn_ = verdict.fork_lsn;
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("a failover of the source has lost its WAL after {}", to_string(*fork_lsn_)));
+    }
+    if (history == order_.history) return {};
+    exchange_.update([&](wire::SourceReport& report) { report.history = history; });
+    for (; exchange_.order()->history != history; exchange_.note_progress()) std::this_thread::sleep_for(10ms);
+    exchange_.update([&](wire::SourceReport& report) { report.history.clear(); });
+    order_.history = history;
+    return {};
+  }
+
+  // Returns kInvalid if streaming could harm the source or the branch. The session is short, because an open one would
+  // block a smart shutdown. Another thread calls this while the stream runs.
+  Result<SourceHealth> inspect(bool creates_slot) {
+    HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order_.options, same_host_));
+    HELIUM_ASSIGN(SourceHealth health, read_health(server, order_.slot));
+    HELIUM_ASSIGN(const wire::SourceCatalog catalog, read_catalog(server));
+    std::erase_if(health.problems, [&](const wire::SourceProblem& each) {
+      return each.level == wire::ProblemLevel::kRisk && std::ranges::count(order_.options.accepted_risks, each.id) > 0;
+    });
+    exchange_.update([&](wire::SourceReport& report) {
+      std::erase_if(report.problems, [](const wire::SourceProblem& each) { return each.id != wire::kUnreadablePages; });
+      report.problems.insert(report.problems.end(), health.problems.begin(), health.problems.end());
+      report.retained_bytes = health.retained_bytes;
+      report.catalog = catalog;
+    });
+    if (health.has_checksums != order_.has_checksums)
+      return fail(ErrorCode::kInvalid, "the source's setting data_checksums has changed", kNewCopyHint);
+    const bool needs_slot = creates_slot && (!health.has_slot || health.is_slot_lost || (order_.needs_copy && !copy_));
+    for (const wire::SourceProblem& each : health.problems) {
+      // An existing slot without a limit is safer with a stream than without.
+      if (each.id == "synchronous_standby" || (each.id == "unlimited_slot" && needs_slot))
+        return fail(ErrorCode::kInvalid, "following could harm the source", each.message);
+    }
+    if (!needs_slot) return health;
+    HELIUM_TRY(drop_physical_slot(server, order_.slot));
+    HELIUM_TRY(server.query(fmt::format("SELECT pg_create_physical_replication_slot('{}', true)", order_.slot)));
+    return health;
+  }
+
+  Status start_copy(SourceConnection server) {
+    auto copy = std::make_unique<BaseCopy>(spec_, exchange_, std::move(server));
+    HELIUM_ASSIGN(const Lsn start_lsn, copy->start());
+    backup_wal_.emplace(start_lsn, spec_.pg_version);
+    copy_ = std::move(copy);
+    return {};
+  }
+
+  Status finish_copy_if_complete() {
+    HELIUM_ASSIGN(const std::optional<Lsn> end_lsn, backup_wal_ ? copy_->end_lsn() : std::nullopt);
+    HELIUM_ASSIGN(const std::optional<wire::BackupEnd> end, end_lsn ? backup_wal_->finish(*end_lsn) : std::nullopt);
+    if (!end) return {};
+    backup_wal_.reset();
+    const Status sent = copy_->finish(*end);
+    return sent ? sent : fail(ErrorCode::kInvalid, sent.error().message);
+  }
+
+  Status check_record(const pg::WalRecordView& view) {
+    if (backup_wal_) HELIUM_TRY(backup_wal_->add(view));
+    if (rmgr_of(view.bytes) < pg::kFirstCustomRmgr ? !is_xlog_record(view.bytes, redo::kXlogParameterChange)
+                                                   : has_unreadable_pages_)
+      return {};
+    HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(view.bytes, spec_.pg_version));
+    // xl_parameter_change has wal_level after five integers.
+    if (record.rmgr == 0 && (record.main_data.size() < 24 || load<int32_t>(&record.main_data[20]) == 0))
+      return fail(ErrorCode::kLsnTooOld, "the source has run with wal_level = minimal, so its WAL lacks changes");
+    if (std::ranges::all_of(record.blocks, [](const pg::BlockRef& each) { return each.image.has_value(); })) return {};
+    has_unreadable_pages_ = true;
+    exchange_.update([&](wire::SourceReport& report) {
+      report.problems.push_back(
+          {wire::kUnreadablePages, wire::ProblemLevel::kBlocker,
+           fmt::format(
+               "An extension with the resource manager {} has changed pages that Helium cannot rebuild, so reads of them fail. Make it log images, and run 'helium source resume --copy'.",
+               record.rmgr),
+           "ALTER SYSTEM SET wal_consistency_checking = 'NAME OF THE MANAGER'; SELECT pg_reload_conf();"});
+    });
+    return {};
+  }
+
+  Status stream(SourceConnection& server, Lsn server_end, const SourceHealth& health) {
+    HELIUM_ASSIGN(WalTail tail, sink_.read_tail());
+    const Lsn last_record = tail.empty() ? Lsn() : tail.back().start;
+    // The slot keeps only the segment in which the branch ends.
+    const Lsn last_segment = pg::wal_segment_start(pg::wal_segment_number(sink_.end_lsn()));
+    while (!tail.empty() && tail.front().start < removed_before_) tail.pop_front();
+    const bool needs_earlier_segments = !tail.empty() && tail.front().start < last_segment;
+
+    std::atomic<bool> must_reconnect = false, has_lost_primary = false;
+    const PeriodicTask monitor(5s, PeriodicTask::FirstRun::kAfterInterval, [&] {
+      const Result<SourceHealth> now = inspect(/*creates_slot=*/false);
+      must_reconnect = now ? now->is_synchronous != health.is_synchronous : now.error().code == ErrorCode::kInvalid;
+      has_lost_primary = now && std::ranges::count(now->problems, "standby_disconnected", &wire::SourceProblem::id) > 0;
+    });
+    std::optional<WalReceiver> receiver;
+    const auto on_poll = [&]() -> Status {
+      const wire::SourceOrder order = *exchange_.order();
+      if (must_reconnect || order.options != order_.options)
+        return fail(ErrorCode::kUnavailable, "the source's settings have changed");
+      has_streamed_ = true;
+      if (!order.needs_copy) sink_.watch_pageserver();
+      exchange_.update([&](wire::SourceReport& report) {
+        report.state = order.needs_copy ? FollowerState::kCopying : FollowerState::kFollowing;
+        report.error.clear();
+        report.is_shut_down = has_lost_primary && receiver->is_at_shutdown();
+      });
+      return finish_copy_if_complete();
+    };
+    receiver.emplace(
+        server, sink_, exchange_,
+        WalReceiver::Options{order_.slot, order_.history, server_end, health.is_synchronous,
+                             [this](const pg::WalRecordView& view) { return check_record(view); }, on_poll},
+        std::move(tail), last_record);
+    Status streamed = receiver->run();
+    if (!health.is_standby && receiver->has_server_finished() && receiver->is_at_shutdown())
+      seen_down_at_ = Clock::now();
+    if (streamed) return {};
+    if (streamed.error().code == ErrorCode::kCorrupt) has_streamed_ = false;
+    if (streamed.error().code == ErrorCode::kExists) streamed.error().hint = kNewCopyHint;
+    if (streamed.error().code != ErrorCode::kLsnTooOld || !needs_earlier_segments) return streamed;
+    removed_before_ = last_segment;
+    return {};
+  }
+
+  const agent::EndpointSpec& spec_;
+  Exchange& exchange_;
+  WalSink& sink_;
+  wire::SourceOrder order_ = *exchange_.order();  // As of the start of the connection.
+  Parameters same_host_;                          // Selects the server of that connection.
+  std::unique_ptr<BaseCopy> copy_;
+  std::optional<BackupWal> backup_wal_;  // Set until the last batch of the copy is sent.
+  std::optional<Lsn> fork_lsn_;
+  Lsn removed_before_;                             // The source may no longer have the WAL before this position.
+  std::optional<Clock::time_point> seen_down_at_;  // Set from the source's shutdown checkpoint on.
+  bool has_streamed_ = false, has_unreadable_pages_ = false;
+};
+
+}  // namespace
+
+void follow_physically(const agent::EndpointSpec& spec, Exchange& exchange, WalSink& sink) {
+  PhysicalFollower(spec, exchange, sink).run();
+}
+
+}  // namespace helium::follower

@@ -1,0 +1,1 @@
+from harness.sources import own_api, servers  # noqa: F401
