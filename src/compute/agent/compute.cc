@@ -23,6 +23,7 @@
 #include "compute/agent/postgres/process_memory_limit.h"
 #include "compute/agent/saved_state/subscriptions.h"
 #include "compute/agent/wal/primary_wal.h"
+#include "compute/agent/adoption/admin_role.h"
 
 namespace helium::agent {
 namespace {
@@ -371,13 +372,15 @@ Compute::Outcome Compute::run_once() {
   HeldPostgres postgres;
   Outcome outcome = wait_prepared(preparing, prepared, postgres);
   if (prepared && stop_.load() == StopMode::kNone && !current_run->fenced()) {
-    const Result<pid_t> pid = postgres.release(current_run->command(base_command()));
+    const Result<pid_t> pid = start_postgres(postgres);
     if (pid) {
       {
         const MutexLock lock(mutex_);
         state_.postgres_pid = *pid;
       }
       outcome = supervise(*pid);
+    } else if (pid.error().code == ErrorCode::kCanceled) {
+      current_run->cancel();
     } else {
       set_error(pid.error().full_text());
       outcome = was_ready_ ? Outcome::kCrashed : Outcome::kFailed;
@@ -392,6 +395,21 @@ Compute::Outcome Compute::run_once() {
   current_run->end();
   restart_state_ = current_run->restart_state();  // Read only now, because it may change until end() returns.
   return outcome;
+}
+
+// Returns the pid of the postmaster, or kCanceled if the compute must stop before it has one.
+Result<pid_t> Compute::start_postgres(HeldPostgres& postgres) {
+  const auto wait_for_exit = [this](pid_t pid) -> Result<int> {
+    while (stop_.load() == StopMode::kNone && !current_run()->fenced()) {
+      if (const std::optional<int> status = reap(pid)) return *status;
+      wait_for_event(kIdlePoll);
+      watch_storage();
+    }
+    return fail(ErrorCode::kCanceled, "the compute is stopping");
+  };
+  const PostgresCommand command = current_run()->command(base_command());
+  if (current_run()->needs_adoption()) HELIUM_TRY(create_admin_role(command, wait_for_exit));
+  return postgres.release(command);
 }
 
 PostgresCommand Compute::base_command() const {
@@ -450,6 +468,13 @@ void Compute::check_readiness() {
     kill_children();
     return;
   }
+  if (const Status adopted = current_run()->needs_adoption() ? current_run()->primary()->adoption_status() : Status();
+      !adopted) {
+    set_error(adopted.error().full_text());
+    current_run()->kill_postgres();
+    kill_children();
+    return;
+  }
   if (!current_run()->role().is_ready()) return;
   current_run()->role().on_ready();
   current_run()->prewarm();
@@ -493,7 +518,9 @@ void Compute::check_readiness() {
 }
 
 void Compute::advance_stop(pid_t pid) {
-  const StopMode requested = stop_.load();
+  StopMode requested = stop_.load();
+  // The processes that wait for the end of an adoption would not take part in a fast shutdown.
+  if (requested == StopMode::kFast && !ready_ && current_run()->needs_adoption()) requested = StopMode::kImmediate;
   if (requested > stop_sent_) {
     note_stop_progress(Clock::now());
     record_subscriptions();

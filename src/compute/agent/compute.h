@@ -106,6 +106,7 @@ class Compute {
   Outcome run_once();
   Outcome wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres);
   PostgresCommand base_command() const;
+  Result<pid_t> start_postgres(HeldPostgres& postgres);
   Outcome supervise(pid_t pid);
   bool wait_for_event(std::chrono::milliseconds timeout);  // Handles signals. Returns false on timeout.
   std::optional<int> reap(pid_t pid);                      // Returns the postmaster's wait status once it has exited.

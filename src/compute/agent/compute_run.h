@@ -64,6 +64,7 @@ class ComputeRun {
   PostgresCommand command(const PostgresCommand& base) const { return files_.command(base, read_services_.cache()); }
   // Returns true once PostgreSQL is known to have loaded libhelium_vfs.so, the library that intercepts its file I/O.
   bool interception_proven() const { return read_services_.cache().is_interception_verified(); }
+  bool needs_adoption() const { return files_.needs_adoption(); }
   const SavedSettings& saved_settings() const { return files_.saved_settings(); }
   const std::string& why_cold() const { return warm_start_.why_cold(); }
   // Starts fetching frequently used blocks (see WarmStart). Call it once, from the main thread.

@@ -20,6 +20,7 @@
 #include "compute/agent/wal/backpressure.h"
 #include "common/io/net.h"
 #include "common/wire/endpoint_mode.h"
+#include <optional>
 
 namespace helium::agent {
 
@@ -51,6 +52,13 @@ struct OwnerRights {
   bool adopts_first_owner = false;  // When helium_owner is created, the owner of the oldest database becomes a member.
   bool replication = false;
   bool superuser = false;
+};
+
+// How a primary adopts the data that an outside server wrote (adoption/adoption.h).
+struct Adoption {
+  bool is_cutover =
+      false;  // The timeline replaces that server, so it keeps its passwords, jobs and prepared transactions.
+  bool needs_reindex = false;  // That server had other versions of the collations.
 };
 
 struct EndpointSpec {
@@ -88,6 +96,7 @@ struct EndpointSpec {
   std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
   std::vector<std::string> extensions;          // The extensions that PostgreSQL treats as trusted.
   OwnerRights owner_rights;
+  std::optional<Adoption> adoption;
   std::string egress = "none";  // The policy for a sandbox (common/sandbox/egress.h).
 };
 

@@ -94,7 +94,8 @@ void mark_started_purge(state::ClusterConfig& config, const control::Operation& 
 
 control::Catalog rewind_catalog(control::Catalog catalog, Lsn end_lsn) {
   const uint64_t end = end_lsn.bytes();
-  if (catalog.seen_lsn <= end && catalog.cleared_lsn <= end) return catalog;
+  if (catalog.seen_lsn <= end && catalog.cleared_lsn <= end && catalog.adoption.end_lsn <= end) return catalog;
+  if (end < catalog.adoption.end_lsn) catalog.adoption.is_pending = catalog.sets_passwords = true;
   const auto has_api_password = [](const auto& each) {
     return !each.second.verifier.empty() && !each.second.is_set_by_sql;
   };

@@ -49,6 +49,8 @@ class LocalFiles {
   const Sha256::Digest& message_key() const { return message_key_; }
   const PgSettings& settings() const { return settings_; }
   bool is_branch() const { return is_branch_; }
+  // The spec can be older than the timeline. The marker for subscriptions also records the end of an adoption.
+  bool needs_adoption() const { return spec_.adoption && !requirements_.owns_subscriptions; }
   // Returns the ALTER SYSTEM settings that this run uses, and those that it had to leave out.
   const SavedSettings& saved_settings() const { return saved_settings_; }
 

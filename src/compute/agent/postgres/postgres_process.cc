@@ -70,6 +70,11 @@ Result<pid_t> spawn_postgres(const PostgresCommand& command) {
                                 .failure_prefix = "compute_ctl: "};
   options.argv.insert(options.argv.end(), command.arguments.begin(), command.arguments.end());
   options.inherited_fds.push_back(command.pgdata_fd);
+  if (command.single_user_script_fd >= 0) {
+    options.argv.insert(options.argv.begin() + 1, {"--single", "-j"});
+    options.stdin_fd = command.single_user_script_fd;
+    options.stdout_fd = process::kDevNull;
+  }
   return spawn_with_hooks(std::move(options), command.library_fd);
 }
 

@@ -47,6 +47,8 @@ struct PostgresCommand {
   int library_fd = -1;  // libhelium_vfs.so
   int pgdata_fd = -1;   // the data directory
   int log_fd = -1;      // stdout and stderr
+  // If it is set, PostgreSQL runs in single-user mode, and reads its statements from this file.
+  int single_user_script_fd = -1;
   friend bool operator==(const PostgresCommand&, const PostgresCommand&) = default;
 };
 

@@ -32,7 +32,7 @@ constexpr const char* kRevokeServerRoles = R"(
 // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user. BYPASSRLS together with
 // pg_write_all_data could add a superuser's job to pg_cron.
 constexpr const char* kDemoteRoles = R"(
-  UPDATE pg_authid SET rolsuper = false, rolbypassrls = false, rolcreaterole = rolcreaterole AND {1}
+  UPDATE pg_authid SET rolsuper = false, rolbypassrls = rolbypassrls AND {2}, rolcreaterole = rolcreaterole AND {1}
   WHERE (rolsuper OR rolbypassrls OR rolcreaterole) AND oid NOT IN ({0}))";
 
 Status run_generated_statements(PgConnection& connection, const std::string& query) {
@@ -46,16 +46,24 @@ Status run_generated_statements(PgConnection& connection, const std::string& que
 Status remove_superusers(const EndpointSpec& spec, PgConnection& main) {
   HELIUM_ASSIGN(const auto found, run_api_statement(main, fmt::format("SELECT WHERE {}", kOwnersAreSuperusers)));
   if (!found.empty()) {
-    HELIUM_TRY(for_each_database(spec.pg_address, main, [](PgConnection& connection) {
-      return without_event_triggers(connection, [&] {
-        return run_generated_statements(connection, fmt::format(kTakeOverExtensionObjects, pg::kServerRoles));
-      });
-    }));
-    const bool is_from_16 = spec.pg_version >= 16;
-    HELIUM_TRY(run_generated_statements(main, fmt::format(kRevokeServerRoles, pg::kServerRoles, is_from_16)));
-    HELIUM_TRY(run_api_statement(main, fmt::format(kDemoteRoles, pg::kServerRoles, is_from_16)));
+    HELIUM_TRY(for_each_database(spec.pg_address, main, take_over_extension_objects));
+    HELIUM_TRY(demote_roles(spec, main, BypassRls::kIsRemoved));
   }
   return forbid_superuser_owners(main, spec);
+}
+
+Status take_over_extension_objects(PgConnection& connection) {
+  return without_event_triggers(connection, [&] {
+    return run_generated_statements(connection, fmt::format(kTakeOverExtensionObjects, pg::kServerRoles));
+  });
+}
+
+Status demote_roles(const EndpointSpec& spec, PgConnection& main, BypassRls bypass_rls) {
+  const bool is_from_16 = spec.pg_version >= 16;
+  HELIUM_TRY(run_generated_statements(main, fmt::format(kRevokeServerRoles, pg::kServerRoles, is_from_16)));
+  HELIUM_TRY(run_api_statement(
+      main, fmt::format(kDemoteRoles, pg::kServerRoles, is_from_16, bypass_rls == BypassRls::kStays)));
+  return {};
 }
 
 }  // namespace helium::agent

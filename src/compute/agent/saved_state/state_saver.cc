@@ -16,6 +16,9 @@
 #include "common/io/durable_file.h"
 #include "common/pg/cache_state_files.h"
 #include "compute/vfs/cache/outbox.h"
+#include <fcntl.h>
+#include "compute/agent/adoption/adoption.h"
+#include "compute/vfs/preload/postgres/launcher.h"
 
 namespace helium::agent {
 namespace {
@@ -67,7 +70,10 @@ Status StateSaver::start(PageClient& client, Lsn start_lsn) {
   if (inherits_subscriptions_) {
     HELIUM_ASSIGN(holds_subscriptions_, block_subscriptions(kPgdata, client, start_lsn));
   }
-  ready_ = !holds_subscriptions_ && pending_changes().empty() && !may_lack_password() && !awaits_owner_rights_;
+  if (awaits_adoption_)
+    HELIUM_TRY(open_file(std::filesystem::path(kPgdata) / vfs::kAdoptionHold, O_CREAT | O_WRONLY, 0600));
+  ready_ = !awaits_adoption_ && !holds_subscriptions_ && pending_changes().empty() && !may_lack_password() &&
+           !awaits_owner_rights_;
   return {};
 }
 
@@ -83,6 +89,11 @@ void StateSaver::run(const std::stop_token& stop) {
     if (!status && !stop.stop_requested())
       log::info("could not save state, will retry", {{"what", what}, {"error", status.error()}});
   };
+  if (Status adopted = awaits_adoption_ ? adopt(stop) : Status(); !adopted) {
+    const MutexLock lock(mutex_);
+    adoption_status_ = fail(std::move(adopted).error().context("could not adopt the data of the source"));
+    return;
+  }
   if (holds_subscriptions_) {
     const Status detached = detach_subscriptions(kPgdata, spec_.pg_address);
     holds_subscriptions_ = !detached;
@@ -126,6 +137,22 @@ void StateSaver::run(const std::stop_token& stop) {
   } while (sleep_unless_stopped(stop, kChangesInterval));
 }
 
+Status StateSaver::adopt(const std::stop_token& stop) {
+  log::info("adopting the data of the source");
+  HELIUM_TRY(adopt_source_data(spec_));
+  if (holds_subscriptions_) HELIUM_TRY(detach_subscriptions(kPgdata, spec_.pg_address));
+  HELIUM_TRY(write_to_wal({{pg::kOwnSubscriptionsFile, Bytes()}}, stop));
+  awaits_adoption_ = holds_subscriptions_ = false;
+  ::unlink((std::filesystem::path(kPgdata) / vfs::kAdoptionHold).c_str());
+  log::info("adopted the data of the source");
+  return {};
+}
+
+Status StateSaver::adoption_status() {
+  const MutexLock lock(mutex_);
+  return adoption_status_;
+}
+
 Status StateSaver::update_owner_rights() {
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(spec_.pg_address));
   HELIUM_TRY(apply_owner_rights(connection, spec_));
@@ -145,7 +172,8 @@ bool StateSaver::may_lack_password() const { return auth::is_enabled() && !has_p
 FileChanges StateSaver::pending_changes() const {
   FileChanges changes;
   if (has_password_ && !saved_password_marker_) changes[pg::kAdminPasswordFile] = Bytes();
-  if (inherits_subscriptions_ && !holds_subscriptions_) changes[pg::kOwnSubscriptionsFile] = Bytes();
+  if (inherits_subscriptions_ && !holds_subscriptions_ && !awaits_adoption_)
+    changes[pg::kOwnSubscriptionsFile] = Bytes();
   if (!files_.settings().archives) {
     if (saved_archive_lsn_) changes[pg::kArchivePositionFile] = std::nullopt;
   } else if (const Lsn lsn = pg::wal_segment_start(old_wal_.archive_segno()); lsn != saved_archive_lsn_) {

@@ -37,6 +37,8 @@ class StateSaver {
   // subscriptions, set cloud_admin's password, apply the owner's rights and save pending state. Call it repeatedly once
   // PostgreSQL accepts connections. The first call starts the thread.
   bool is_ready();
+  // Returns the error of a failed adoption (adoption/adoption.h). is_ready() then never returns true.
+  Status adoption_status();
   // Stops the thread. Call it after PostgreSQL has exited.
   void stop();
   // Returns the state to save at a clean stop, as the main data of logical message records that the caller appends to
@@ -50,6 +52,7 @@ class StateSaver {
 
  private:
   void run(const std::stop_token& stop);
+  Status adopt(const std::stop_token& stop);
   bool may_lack_password() const;
   Status update_owner_rights();
   FileChanges pending_changes() const;
@@ -64,12 +67,13 @@ class StateSaver {
   OldWal& old_wal_;
 
   bool awaits_owner_rights_ = spec_.owner_rights.applies_at_start;
+  bool awaits_adoption_ = files_.needs_adoption();
   bool holds_subscriptions_ = false;
   // True until the WAL records that this branch has disabled the subscriptions inherited from its parent.
   bool inherits_subscriptions_ = false;
   // True if the WAL records that cloud_admin has a password. Later starts then need not query PostgreSQL to check that.
   bool saved_password_marker_ = files_.requirements().admin_has_password;
-  bool has_password_ = saved_password_marker_;
+  bool has_password_ = saved_password_marker_ && !awaits_adoption_;
   std::optional<Lsn> saved_archive_lsn_;
   std::set<std::string> saved_statistics_;
   WalSummaries summaries_{kPgdata};
@@ -81,6 +85,7 @@ class StateSaver {
   std::atomic<bool> ready_{false};
   Mutex mutex_;
   std::optional<PgConnection> connection_ GUARDED_BY(mutex_);
+  Status adoption_status_ GUARDED_BY(mutex_);
   std::jthread thread_;
 };
 

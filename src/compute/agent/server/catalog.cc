@@ -30,6 +30,7 @@ constexpr const char* kNoLoggingSettings = R"(
 constexpr const char* kUsableVerifier =
     "CASE WHEN starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512 THEN rolpassword ELSE '' END";
 
+// The database postgres is listed only if it is the only one and belongs to a tenant, as on some branches of a source.
 constexpr const char* kListCatalog = R"(
   WITH RECURSIVE privileged AS (SELECT oid FROM ({4}) r
                                 UNION SELECT member FROM pg_auth_members JOIN privileged p ON p.oid = roleid)
@@ -45,8 +46,9 @@ constexpr const char* kListCatalog = R"(
                                                                    WHEN 'b' THEN 'builtin' ELSE 'libc' END,
                                                 'locale', left(coalesce(j ->> 'datlocale', j ->> 'daticulocale',
                                                                         datcollate::text), 100))
-                       FROM pg_database d, row_to_json(d) j WHERE datname NOT IN ('postgres', 'template0', 'template1')
-                       ORDER BY oid LIMIT {2})))";
+                       FROM pg_database d, row_to_json(d) j WHERE datname NOT IN ('template0', 'template1') AND (datname <> 'postgres' OR datdba <> 10 AND NOT EXISTS (
+        SELECT FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')))
+      ORDER BY oid LIMIT {2})))";
 
 // The role list that a suspending endpoint saves for the proxy (wire::kRolesCopy) cannot hold more roles than this.
 constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;

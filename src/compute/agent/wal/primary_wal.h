@@ -54,6 +54,7 @@ class PrimaryWal final : public WalRole {
   // that have promised a later term which no compute has won.
   void run_periodic_checks(std::chrono::steady_clock::time_point now) override;
   bool is_ready() override { return feedback_.is_ready(commit_lsn()) && state_saver_->is_ready(); }
+  Status adoption_status() const { return state_saver_->adoption_status(); }
   void on_stop_requested() override { throttle_->disable(); }
   // Appends the state that can no longer be logged through SQL (statistics, the final state of slots, the actual values
   // of sequences) to the WAL after the shutdown checkpoint. Waits a few seconds for the quorum. Failures are logged.

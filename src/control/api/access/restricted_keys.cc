@@ -41,6 +41,9 @@ state::TimelineConfig& branch_or_key_parent(Call& call, const std::string& branc
 
 void claim_branch(Call& call, state::TimelineConfig& timeline, state::UnixMillis now) {
   if (!call.key.is_restricted()) return;
+  if (branch_or_key_parent(call, call.key.branches_of).branch.has_source)
+    reject_request(kPermissionDenied, "a restricted key cannot copy a branch that follows a source",
+                   "Ask an admin for a key for the branches of an anonymized copy.");
   state::TenantConfig& tenant = call.project();
   std::vector<std::string> ids = created_branches(call);
   // A branch that has lost its expiry time is not the key's any longer, even if it gets one again later.

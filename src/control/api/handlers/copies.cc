@@ -92,6 +92,7 @@ MaskingRules rules_of_filled_copy(MaskingRules rules, const state::TimelineConfi
 // `keeps_passwords` is set, the roles get new ones by the rule for the children of protected branches.
 void stage_catalog_of_copy(Call& call, const control::Catalog& source, bool keeps_passwords) {
   control::Catalog catalog{.roles = source.roles, .databases = source.databases, .sets_passwords = true};
+  catalog.blocks_connections = source.blocks_connections || source.adoption.is_pending;
   catalog.clears_passwords = catalog.clears_secrets = true;  // The copied schema has the options of foreign servers.
   for (auto& [name, role] : catalog.roles) {
     const std::string& owner = name;

@@ -32,6 +32,9 @@ void upgrade_branch(Call& call) {
   const TimelineId source_id = call.branch().id;
   or_throw(control::check_upgrade_programs(call.cluster, options.pg_version));
   const BranchSource source = choose_source(call, call.branch(), {}, {});
+  if (source.catalog.adoption.is_pending)
+    reject_request(kNotAllowed, "the data of a source cannot be upgraded before a read-write endpoint has run on it",
+                   "Connect to a child of the followed branch once, and upgrade that child.");
   call.submit([&](control::Operation& operation, state::Instant) {
     if (call.branch().id != source_id)
       reject_request(kObjectLocked, "another request has just changed the branch", "Try again.");

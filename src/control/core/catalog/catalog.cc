@@ -21,8 +21,10 @@ HELIUM_FIELDS(Role, can_login, verifier, sealed_password, created_at, updated_at
               is_pending, is_privileged)
 HELIUM_REQUIRED_FIELDS(DatabaseLocale, provider, name)
 HELIUM_FIELDS(Database, owner, created_at, oid, locale)
+HELIUM_FIELDS(Adoption, is_pending, end_lsn, is_cutover, needs_reindex)
 HELIUM_FIELDS(Catalog, roles, databases, creates, clears_passwords, sets_passwords, cleared_lsn, seen_lsn,
-              first_start_id, clears_secrets, secrets_cleared_lsn, forbids_superusers, is_restricted)
+              first_start_id, clears_secrets, secrets_cleared_lsn, forbids_superusers, is_restricted, adoption,
+              blocks_connections)
 HELIUM_FIELDS(CatalogChange, op, name, new_name, owner, role, oid, replaces, id, locale)
 
 namespace {
@@ -111,7 +113,7 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
     }
   }
   for (const auto& [name, database] : desired.databases) {
-    if (desired.creates)
+    if (desired.creates && name != "postgres")
       changes.push_back(
           change_json({.op = "put_database", .name = name, .owner = database.owner, .locale = database.locale}));
   }
@@ -132,13 +134,13 @@ Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Cat
   });
 }
 
-// Returns true for a protected branch and its snapshots. Even a snapshot taken before the branch became protected has
-// the branch's passwords.
+// Returns true for a protected or followed branch and its snapshots. Even a snapshot taken before the branch became
+// protected has the branch's passwords.
 bool holds_protected_data(const state::TenantConfig& tenant, const TimelineId& id) {
   const state::Branch& source = state::current_timeline_of(tenant, *tenant.find_timeline(id)).branch;
   const std::string& origin = source.is_snapshot() ? source.source_branch_id : source.id;
   return std::ranges::any_of(tenant.timelines, [&](const state::TimelineConfig& each) {
-    return each.branch.id == origin && each.branch.is_protected;
+    return each.branch.id == origin && (each.branch.is_protected || each.branch.has_source);
   });
 }
 
@@ -187,7 +189,10 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
                      .seen_lsn = known.seen_lsn,
                      .secrets_cleared_lsn = known.clears_secrets ? lsn.bytes() : known.secrets_cleared_lsn,
                      .forbids_superusers = known.forbids_superusers,
-                     .is_restricted = known.is_restricted};
+                     .is_restricted = known.is_restricted,
+                     .adoption = known.adoption,
+                     .blocks_connections = known.blocks_connections};
+    if (std::exchange(observed.adoption.is_pending, false)) observed.adoption.end_lsn = lsn.bytes();
     for (const json& item : in.at("roles")) {
       const std::string name = item.at("name").get<std::string>();
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
@@ -279,14 +284,23 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
   catalog.is_restricted = user == TimelineUser::kRestrictedKey ||
                           (in_use.is_restricted && tenant.find_timeline(*replaced)->branch.expires_at != 0);
   const bool is_untrusted_copy = catalog.is_restricted || user == TimelineUser::kRehearsal;
-  const bool is_copy_of_protected =
-      is_untrusted_copy || (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
+  const state::TimelineConfig* const ancestor =
+      child.ancestor_id ? &state::current_timeline_of(tenant, *tenant.find_timeline(*child.ancestor_id)) : nullptr;
+  catalog.adoption = inherit_adoption(catalog.adoption, point, ancestor != nullptr && replaced == ancestor->id);
+  const bool is_copy_of_source = (catalog.adoption.is_pending && !catalog.adoption.is_cutover) ||
+                                 (ancestor != nullptr && ancestor->branch.has_source);
+  // A catalog that already blocks connections has none of the source's passwords.
+  const bool is_copy_of_protected = is_untrusted_copy || (is_copy_of_source && !catalog.blocks_connections) ||
+                                    (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
+  catalog.blocks_connections |= is_copy_of_source;
+  catalog.clears_passwords |= is_copy_of_source;
+  catalog.sets_passwords |= catalog.adoption.is_pending;
   const bool is_past = child.creation && !child.creation->exact;
   catalog.clears_passwords |= is_copy_of_protected || point < catalog.cleared_lsn;
   // A child of a state that still has the secrets must do what its ancestor's first primary does.
   catalog.clears_secrets |= point < catalog.secrets_cleared_lsn;
-  if (is_untrusted_copy || (is_copy_of_protected && !child.branch.is_snapshot())) {
+  if (is_untrusted_copy || ((is_copy_of_protected || is_copy_of_source) && !child.branch.is_snapshot())) {
     catalog.forbids_superusers = (catalog.clears_secrets && catalog.forbids_superusers) || catalog.is_restricted ||
                                  (user != TimelineUser::kRehearsal && !child.branch.is_protected);
     catalog.clears_secrets = true;
@@ -343,6 +357,12 @@ Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std:
   const json request{{"changes", json::array({change_json(*change)})}, {"id", change->id}};
   HELIUM_ASSIGN(Catalog observed, fetch_catalog(cluster, primary, std::move(expected), request));
   return store_catalog(cluster, primary, known, observed, /*is_change=*/true);
+}
+
+Adoption inherit_adoption(Adoption ancestor, uint64_t point, bool replaces_ancestor) {
+  ancestor.is_pending = ancestor.is_needed_at(point);
+  ancestor.is_cutover &= replaces_ancestor;
+  return ancestor;
 }
 
 }  // namespace helium::control

@@ -41,6 +41,16 @@ struct Database {
   friend bool operator==(const Database&, const Database&) = default;
 };
 
+// What is known about the data of an outside server in a timeline's history (docs/decisions/0093-adoption.md).
+struct Adoption {
+  bool is_pending = false;     // The timeline's next primary must adopt the data.
+  uint64_t end_lsn = 0;        // The states before this LSN are not adopted.
+  bool is_cutover = false;     // The timeline replaces that server, so it keeps its passwords and jobs.
+  bool needs_reindex = false;  // That server has other versions of the collations.
+  bool is_needed_at(uint64_t lsn) const { return is_pending || lsn < end_lsn; }
+  friend bool operator==(const Adoption&, const Adoption&) = default;
+};
+
 struct Catalog {
   std::map<std::string, Role> roles;
   std::map<std::string, Database> databases;
@@ -57,6 +67,9 @@ struct Catalog {
   // True if the superusers are removed together with the secrets, because they could read them in earlier pages.
   bool forbids_superusers = false;
   bool is_restricted = false;  // True for the timelines of a restricted key's branch.
+  Adoption adoption{};
+  // True for the copies of a source. Their endpoints cannot connect to other servers, unless the operator allows it.
+  bool blocks_connections = false;
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -124,5 +137,9 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.
 Status sync_catalog(state::Cluster& cluster, const Endpoint& primary,
                     const std::optional<CatalogChange>& change = std::nullopt);
+
+// Returns the state of a new timeline that begins at the LSN `point` of an ancestor with the state `ancestor`.
+// `replaces_ancestor` is true if a branch is restored from its own history.
+Adoption inherit_adoption(Adoption ancestor, uint64_t point, bool replaces_ancestor);
 
 }  // namespace helium::control

@@ -60,6 +60,16 @@ Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
   if (timeline->creation)
     return fail(kObjectLocked, fmt::format("branch '{}' is still being created", endpoint.branch_name),
                 "Try again when its creation has finished.");
+  if (!endpoint.may_write_wal() && !endpoint.is_point_in_time) {
+    HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, endpoint.timeline));
+    if (catalog.adoption.is_needed_at((endpoint.mode == EndpointMode::kStatic ? endpoint.lsn : Lsn::max()).bytes()))
+      return fail(
+          kNotAllowed,
+          fmt::format(
+              "a read-only endpoint cannot serve this state of branch '{}', because it still has the roles and passwords of the source",
+              endpoint.branch_name),
+          "Use 'helium branch psql' with --at or --lsn, or a branch whose read-write endpoint has run.");
+  }
   return endpoint.mode == EndpointMode::kStatic ? Status() : clients::create_at_safekeepers(cluster, id);
 }
 

@@ -26,6 +26,7 @@
 #include "control/store/etcd/replica.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/sandbox_addresses.h"
+#include "control/core/catalog/catalog.h"
 
 namespace helium::control {
 
@@ -73,7 +74,7 @@ std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const E
 
 // Returns the fields of endpoint.json that come from the project and the installation. The field "settings" keeps only
 // the endpoint's own settings, because the endpoint's record can be rebuilt from that file.
-json inherited_fields(const state::Cluster& cluster, const Endpoint& endpoint) {
+Result<json> inherited_fields(const state::Cluster& cluster, const Endpoint& endpoint) {
   const InheritedSettings inherited = inherited_settings(cluster.config, endpoint.tenant);
   const bool has_api_roles = cluster.state().find(state::kCatalogKind, to_string(endpoint.timeline)).has_value();
   json fields{{"extensions", inherited.extensions},
@@ -82,12 +83,18 @@ json inherited_fields(const state::Cluster& cluster, const Endpoint& endpoint) {
                 {"adopts_first_owner", inherited.has_api_settings},
                 {"replication", inherited.logical_replication},
                 {"superuser", inherited.superuser}}}};
+  auto effective = effective_pg_settings(cluster.config, endpoint.tenant, endpoint.settings);
+  HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, endpoint.timeline));
+  if (catalog.adoption.is_pending && endpoint.is_primary())
+    fields["adoption"] = {{"is_cutover", catalog.adoption.is_cutover},
+                          {"needs_reindex", catalog.adoption.needs_reindex}};
+  const bool blocks_connections =
+      catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on");
+  if (blocks_connections) effective["helium.outgoing_connections"] = "off";
   // A temporary endpoint serves people who may only read, and rehearsals. Neither may have effects elsewhere.
-  if (cluster.config.isolation.enabled && !is_temporary(endpoint))
+  if (cluster.config.isolation.enabled && !is_temporary(endpoint) && !blocks_connections)
     fields["egress"] = endpoint.is_follower() ? cluster.config.isolation.source_egress : inherited.egress;
-  if (const auto effective = effective_pg_settings(cluster.config, endpoint.tenant, endpoint.settings);
-      effective != endpoint.settings)
-    fields["effective_settings"] = effective;
+  if (effective != endpoint.settings) fields["effective_settings"] = effective;
   return fields;
 }
 
@@ -117,7 +124,8 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   json registration = parse_json(encode_endpoint(
       sized, cluster.config, described, pg_bin_dir, storage,
       endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint)));
-  registration.update(inherited_fields(cluster, endpoint));
+  HELIUM_ASSIGN(const json inherited, inherited_fields(cluster, endpoint));
+  registration.update(inherited);
   return registration.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

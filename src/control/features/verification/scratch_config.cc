@@ -24,7 +24,8 @@ state::ClusterConfig scratch_config(const state::ClusterConfig& original, const 
   for (state::TimelineConfig& timeline : tenant.timelines.change_all()) {
     timeline.members.clear();
     timeline.confirmed_by.clear();
-    timeline.branch.is_closed = false;  // No operation runs here that would open it again.
+    timeline.branch.has_source = false;  // A primary may adopt this copy.
+    timeline.branch.is_closed = false;   // No operation runs here that would open it again.
   }
   return config;
 }

@@ -118,9 +118,12 @@ void check_connection_string(const char* text, const void* caller) {
 void check_may_connect() {
   // raise_error() returns in the client programs that also have this library, such as pg_dump.
   if (!g_process.active()) raise_error("42501", "a copy, an upgrade or an import cannot connect to another server");
+  const uint32_t* database;  // A standby's walreceiver has none, and connects only to its agent.
+  if (find_symbol(database, "MyDatabaseId") && *database == 0) return;
   if (g_process.active() && getenv("HELIUM_VFS_NO_CONNECTIONS") != nullptr)
-    raise_error("42501", "a diff, a row history, a mask or the rehearsal of a merge cannot connect to another server",
-                "Use dblink and foreign tables in a session of your own.");
+    raise_error(
+        "42501", "this endpoint cannot connect to another server",
+        "Diffs, masks and rehearsals never can. For a branch of a source, the operator can set helium.outgoing_connections.");
 }
 
 void* connect_by_string(const char* function, const char* text, const void* caller) {

@@ -11,8 +11,10 @@ inline constexpr const char* kLauncherHold = "subscriptions_rest.signal";
 // While this file exists, every new process waits before it reads a table, except walsenders of physical replication
 // (compute/agent/standby/feedback_handover.h).
 inline constexpr const char* kBackendHold = "standby_feedback_pending.signal";
+// While this file exists, only clients of the Unix socket can read tables (compute/agent/adoption/adoption.h).
+inline constexpr const char* kAdoptionHold = "adoption_pending.signal";
 
-// Waits while the file kBackendHold exists or, in the logical replication launcher, while kLauncherHold exists. Call it
+// Waits while one of the files above exists and applies to this process. Call it
 // before fopen(name) in every process. It processes PostgreSQL's interrupts, so it may not return.
 void wait_for_hold_files(const char* name);
 
