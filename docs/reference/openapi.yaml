@@ -273,6 +273,14 @@ paths:
           in: query
           description: The endpoint. If you omit it, the branch's read-write endpoint is used.
           schema: {type: string}
+        - name: lsn
+          in: query
+          description: Returns a string that reads the branch at this LSN. For a branch that follows a source physically, the default is its newest LSN.
+          schema: {type: string}
+        - name: timestamp
+          in: query
+          description: Returns a string that reads the branch at this time.
+          schema: {type: string, format: date-time}
         - name: pooled
           in: query
           description: Adds `-pooler` to the endpoint's id, which selects the connection pool.

@@ -11,6 +11,7 @@ namespace {
 
 struct ConnectionArguments {
   std::string branch, database, role;
+  clients::PointInTime moment;
   bool is_pooled = false, is_read_only = false, is_jdbc = false;
 };
 
@@ -44,7 +45,9 @@ Result<json> choose_endpoint(const ProjectClient& project, const json& branch, b
 
 Result<std::string> fetch_connection_uri(const ProjectClient& project, ConnectionArguments arguments) {
   HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
-  HELIUM_ASSIGN(const json endpoint, choose_endpoint(project, branch, arguments.is_read_only));
+  // A branch that follows a source needs no endpoint.
+  const Result<json> endpoint = choose_endpoint(project, branch, arguments.is_read_only);
+  if (arguments.is_read_only || !branch.value("has_source", false)) HELIUM_TRY(endpoint);
   if (arguments.database != "postgres") {  // The API does not list this database.
     HELIUM_ASSIGN(const json database, choose_catalog_entry(project, branch, "database", arguments.database));
     arguments.database = field_text(database, "name");
@@ -55,7 +58,12 @@ Result<std::string> fetch_connection_uri(const ProjectClient& project, Connectio
       fmt::format("branch_id={}&database_name={}&role_name={}&pooled={}", field_text(branch, "id"),
                   percent_encode(arguments.database), percent_encode(field_text(role, "name")), arguments.is_pooled);
   // Without an id, the server chooses the active one among several read-write endpoints.
-  if (arguments.is_read_only) query += "&endpoint_id=" + field_text(endpoint, "id");
+  if (arguments.is_read_only) query += "&endpoint_id=" + field_text(*endpoint, "id");
+  if (!arguments.moment.lsn.empty()) query += "&lsn=" + percent_encode(arguments.moment.lsn);
+  if (!arguments.moment.time.empty()) {
+    HELIUM_ASSIGN(const std::string time, api_time(arguments.moment.time));
+    query += "&timestamp=" + percent_encode(time);
+  }
   HELIUM_ASSIGN(const json response, project.api.get(project.path + "/connection_uri?" + query));
   return response.at(arguments.is_jdbc ? "jdbc_url" : "uri").get<std::string>();
 }
@@ -110,6 +118,7 @@ void add_branch_connect_commands(const Command& group) {
         .nonempty("branch", arguments.branch, "Name or ID of the branch. Default: the default branch.")
         .nonempty("-d,--database", arguments.database, "Name of the database. Default: the only one.")
         .nonempty("--role", arguments.role, "Role to log in as. Default: the owner of the database.")
+        .point_in_time(arguments.moment)
         .flag("--pooled", arguments.is_pooled, "Connect through the endpoint's connection pool.")
         .flag("--read-only", arguments.is_read_only, "Connect to a read replica.");
   };

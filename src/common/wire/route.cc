@@ -56,6 +56,7 @@ bool Route::allows(const IpAddress& address) const {
          });
 }
 
+HELIUM_REQUIRED_FIELDS(RouteRole, oid, verifier)
 HELIUM_REQUIRED_FIELDS(TokenIssuer, keys, audience, roles)
 HELIUM_REQUIRED_FIELDS(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows, extra_search_path,
                        allows_aggregates)
@@ -75,6 +76,7 @@ std::string encode_route(const Route& route) {
   if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;
   if (route.past_for_all_roles) out["past_for_all_roles"] = true;
   if (route.tokens != TokenAccess()) out["tokens"] = route.tokens;
+  if (!route.roles.empty()) out["roles"] = route.roles;
   if (route.node != 0) out["node"] = route.node;
   return out.dump() + "\n";
 }
@@ -96,6 +98,7 @@ Result<Route> parse_route(std::string_view text) {
     route.pending_databases = in.value("pending_databases", route.pending_databases);
     route.past_for_all_roles = in.value("past_for_all_roles", false);
     route.tokens = in.value("tokens", TokenAccess());
+    route.roles = in.value("roles", route.roles);
     route.node = in.value("node", uint64_t{0});
     return route;
   } catch (const nlohmann::json::exception& error) {

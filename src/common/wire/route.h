@@ -28,6 +28,12 @@ struct IpRange {
 // Parses "10.0.0.1", "10.0.0.0/8" or "10.0.0.1-10.0.0.9", or the same forms for IPv6.
 Result<IpRange> parse_ip_range(std::string_view text);
 
+struct RouteRole {
+  uint32_t oid = 0;
+  std::string verifier;
+  friend bool operator==(const RouteRole&, const RouteRole&) = default;
+};
+
 struct Route {
   std::string dir;  // The endpoint's directory under endpoints/. Empty for a branch.
   std::string project;
@@ -48,6 +54,8 @@ struct Route {
   bool past_for_all_roles = false;  // All roles, not only a database's owner, may connect to a past point in time.
   TokenAccess tokens{};
   uint64_t node = 0;  // The node that runs the endpoint, or the primary of a branch. It is 0 on one machine.
+  // The roles that may read a branch that follows a source, by hex-encoded name. Such a branch has no `roles_from`.
+  std::map<std::string, RouteRole> roles{};
 
   bool allows(const IpAddress& address) const;  // An entry that cannot be parsed matches no address.
   friend bool operator==(const Route&, const Route&) = default;

@@ -46,6 +46,9 @@ std::optional<state::Endpoint> Call::find_primary(const state::TimelineConfig& t
 
 state::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
   if (const std::optional<state::Endpoint> primary = find_primary(timeline)) return *primary;
+  if (timeline.branch.has_source)
+    reject_request(kNotAllowed, fmt::format("branch '{}' follows a source, so it is read-only", timeline.branch_name),
+                   "Create a branch of it, and use that.");
   // An unfinished operation may be about to create the primary endpoint, so report the branch as busy in that case.
   // Replace the error's hint, which is written for the operator and not for API callers.
   if (const Status idle = control::check_not_busy(cluster, project().id, &timeline); !idle) {

@@ -8,7 +8,7 @@ namespace helium::api {
 namespace {
 
 // Returns the part that both kinds of strings share: HOST:PORT/DATABASE?PARAMETERS.
-std::string location(const state::ProxyConfig& proxy, const ClientLogin& login) {
+std::string endpoint_location(const state::ProxyConfig& proxy, const ClientLogin& login) {
   const std::string database = percent_encode(login.database);
   std::string hosts;
   for (const HostPort& each : login.proxies) hosts += (hosts.empty() ? "" : ",") + to_string(each);
@@ -21,6 +21,12 @@ std::string location(const state::ProxyConfig& proxy, const ClientLogin& login) 
   }
   const std::string port = proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port);
   return fmt::format("{}.{}{}/{}?sslmode=require", login.endpoint, proxy.domain, port, database);
+}
+
+std::string location(const state::ProxyConfig& proxy, const ClientLogin& login) {
+  const std::string text = endpoint_location(proxy, login);
+  if (login.point_in_time.empty()) return text;
+  return text + (text.contains("options=") ? "%20" : "&options=") + percent_encode(login.point_in_time);
 }
 
 }  // namespace

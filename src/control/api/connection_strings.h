@@ -33,6 +33,7 @@ struct ClientLogin {
   std::string password;  // Omitted from the strings if it is empty.
   std::string database;
   std::vector<HostPort> proxies{};  // The result of listed_proxies().
+  std::string point_in_time{};      // "neon_lsn:…" or "neon_timestamp:…". `endpoint` is then the id of a branch.
 };
 
 std::string format_connection_uri(const state::ProxyConfig& proxy, const ClientLogin& login);

@@ -15,7 +15,7 @@
 #include "control/nodes/node_api.h"
 #include "control/api/monitoring/sampler.h"
 #include "control/findings/publisher.h"
-#include "control/features/sources/reconciler.h"
+#include "control/core/endpoints/adopted_copies.h"
 
 namespace helium::api {
 namespace {
@@ -76,6 +76,13 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
   add("old jobs", 2s, remove_old_jobs);
   add("waiting merges", 1s, merges::start_waiting_jobs, &engine);
   add("ended merges", 5s, merges::clean_up_merge_requests, &engine,
+      make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
+  add(
+      "adopted copies", 5s,
+      [&engine](state::TenantFilter& tenants, state::Cluster& cluster) {
+        for (const TenantId& tenant : tenants.matches(cluster))
+          control::remove_unused_adopted_copies(engine, cluster, tenant);
+      },
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));

@@ -16,6 +16,12 @@ namespace helium::control {
 // The prefixes of the branch ids, for readable_id(). They are stored in control.db.
 inline constexpr std::string_view kMergeSnapshotPrefix = "snap-merge";
 
+// An adopted copy (endpoints/adopted_copies.h) follows the rules of a rehearsal branch, but belongs to no merge
+// request.
+inline constexpr std::string_view kAdoptedCopyPrefix = "snap-rehearsal-adopted";
+
+inline bool is_adopted_copy(const state::Branch& branch) { return branch.id.starts_with(kAdoptedCopyPrefix); }
+
 inline bool is_hidden_snapshot(const state::Branch& branch) {
   return branch.id.starts_with(kMergeSnapshotPrefix) || state::is_rehearsal_id(branch.id);
 }

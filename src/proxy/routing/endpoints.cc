@@ -25,6 +25,12 @@ std::string wake_request(const Target& target) {
   return fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
 }
 
+wire::LinkRole role_of_route(const wire::Route& route, const std::string& hex_name) {
+  const auto found = route.roles.find(hex_name);
+  if (found == route.roles.end()) return {.name = hex_name};
+  return {.name = hex_name, .oid = found->second.oid, .valid_until = INT64_MAX, .verifier = found->second.verifier};
+}
+
 }  // namespace
 
 std::string disabled_message(const Target& target, const wire::Route& route) {
@@ -238,6 +244,7 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
   for (int round = 0; Clock::now() < deadline; ++round) {
     if (round > 1) co_await sleep_for(kAgentRetryDelay * round);
     HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
+    if (!route.roles.empty()) co_return role_of_route(route, hex_name);
     const std::optional<wire::LinkRole> found = co_await role_without_wake(target.id, route, hex_name, deadline);
     if (found) co_return *found;
     Target current_target;

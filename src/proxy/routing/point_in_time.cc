@@ -77,6 +77,9 @@ Task<ClientResult<Access>> read_access(Worker& worker, const Client& original, c
 
 Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client& client) {
   const std::string role = printable(client.greeting.role), database = printable(client.greeting.database);
+  // A followed branch has no primary to compare with. Its roles may read all its data, and its states have no
+  // superusers.
+  if (!client.route.roles.empty()) co_return co_await log_in(worker, client);
   Target primary;
   primary.id = client.route.roles_from;
   HELIUM_CO_ASSIGN(const Access current, co_await read_access(worker, client, primary));

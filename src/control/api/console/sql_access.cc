@@ -40,9 +40,9 @@ json connection_parts(Call& call) {
 json describe_sql_access(Call& call) {
   const control::Catalog catalog = known_catalog(call);
   const bool is_viewer = !is_authorized(call, Permission::kAnyWriter);
-  json view{{"access", is_viewer              ? "none"
-                       : must_only_read(call) ? "read_only"
-                                              : "read_write"},
+  json view{{"access", is_viewer                                                 ? "none"
+                       : must_only_read(call) || call.branch().branch.has_source ? "read_only"
+                                                                                 : "read_write"},
             {"roles", json::array()},
             {"databases", json::array()},
             {"default_role", nullptr},
@@ -63,8 +63,17 @@ json describe_sql_access(Call& call) {
   }
   for (const auto& [name, database] : catalog.databases)
     view["databases"].push_back({{"name", name}, {"owner_name", database.owner}});
-  view["databases"].push_back({{"name", "postgres"}, {"owner_name", "cloud_admin"}});
+  if (!catalog.databases.contains("postgres"))
+    view["databases"].push_back({{"name", "postgres"}, {"owner_name", "cloud_admin"}});
   return view;
+}
+
+bool choose_newest_state(Call& call, people::SqlLogin& login) {
+  const Result<clients::BranchPoint> now =
+      clients::choose_branch_point(call.cluster.config, call.project().id, call.branch(), {});
+  if (!now) throw control::branch_point_error(call.cluster.config, call.project().id, now.error());
+  login.lsn = to_string(now->lsn);
+  return true;
 }
 
 // Chooses the compute of a ticket, and returns true if it is read-only. A caller who may only read always gets such a
@@ -78,6 +87,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
   login.lsn = moment.lsn;
   login.timestamp = moment.time;
   if (lsn || time) return true;
+  if (branch.branch.has_source) return choose_newest_state(call, login);
 
   const state::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
   if (requested.branch_id != branch.branch.id) endpoint_id.reject("names an endpoint of another branch");
@@ -97,11 +107,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
     login.id = each.id();
     return true;
   }
-  const Result<clients::BranchPoint> now =
-      clients::choose_branch_point(call.cluster.config, call.project().id, branch, {});
-  if (!now) throw control::branch_point_error(call.cluster.config, call.project().id, now.error());
-  login.lsn = to_string(now->lsn);
-  return true;
+  return choose_newest_state(call, login);
 }
 
 std::string stored_password(Call& call, const std::string& name) {

@@ -11,6 +11,7 @@
 #include "control/features/copies/copy_records.h"
 #include "control/features/copies/copy_rules.h"
 #include "control/store/endpoint_records.h"
+#include "control/core/endpoints/points_in_time.h"
 
 namespace helium::api {
 namespace {
@@ -74,7 +75,9 @@ void replace_masking_rules(Call& call) {
 
 json get_masking_columns(Call& call) {
   const MaskingRules rules = stored_masking_rules(call);
-  const std::string name = call.primary_of(call.branch()).name;
+  const state::Branch branch = call.branch().branch;
+  const std::string name = branch.has_source ? or_throw(control::wake_point_in_time(call.cluster, branch.id, {}))
+                                             : call.primary_of(call.branch()).name;
   or_throw(control::wake_endpoint(call.cluster, name));
   return or_throw(
       control::list_masking_columns(call.cluster, or_throw(control::find_endpoint(call.cluster, name)), rules));

@@ -14,6 +14,8 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/token_records.h"
 #include "control/store/endpoint_records.h"
+#include "control/api/connection_strings.h"
+#include "control/core/storage_errors.h"
 
 namespace helium::api {
 namespace {
@@ -162,23 +164,41 @@ json list_catalog_entries(Call& call, const char* part) {
   return {{part, catalog_view(call.branch(), catalog)[part]}};
 }
 
+// Returns the option that selects the point in time of a connection string, or "" for a string that names an endpoint.
+std::string point_in_time_option(Call& call, const state::TimelineConfig& branch) {
+  const Input lsn = call.query["lsn"], time = call.query["timestamp"];
+  const clients::PointInTime moment = read_point_in_time(lsn, time);
+  if (lsn && !parse_lsn(moment.lsn)) lsn.reject("must be an LSN such as 0/16F9A00");
+  if (!branch.branch.has_source && (lsn || time)) call.primary_of(branch);  // The proxy checks the login there.
+  if (lsn || time) return lsn ? "neon_lsn:" + moment.lsn : "neon_timestamp:" + moment.time;
+  if (!branch.branch.has_source || call.find_primary(branch)) return "";
+  const auto now = clients::choose_branch_point(call.cluster.config, call.project().id, branch, {});
+  if (!now) throw control::branch_point_error(call.cluster.config, call.project().id, now.error());
+  return "neon_lsn:" + to_string(now->lsn);
+}
+
 json connection_uri(Call& call) {
-  const std::string role = call.query["role_name"].required().text(),
-                    database = call.query["database_name"].required().text();
+  ClientLogin login{.role = call.query["role_name"].required().text(),
+                    .database = call.query["database_name"].required().text(),
+                    .proxies = listed_proxies(call.cluster.config)};
   const Input endpoint_id = call.query["endpoint_id"], branch = call.query["branch_id"];
-  const state::Endpoint endpoint =
-      endpoint_id ? call.endpoint(endpoint_id.text())
-                  : call.primary_of(call.branch(branch.text(control::default_branch(call.project()).branch.id)));
-  if (branch.text(endpoint.branch_id) != endpoint.branch_id)
-    endpoint_id.reject("names an endpoint that does not belong to branch_id");
-  call.path["branch"] = endpoint.branch_id;
-  authorize(call, Permission::kChange, {.timeline = &call.branch()});
+  const std::string branch_id = endpoint_id ? call.endpoint(endpoint_id.text()).branch_id
+                                            : branch.text(control::default_branch(call.project()).branch.id);
+  if (branch.text(branch_id) != branch_id) endpoint_id.reject("names an endpoint that does not belong to branch_id");
+  call.path["branch"] = branch_id;
+  authorize(call, Permission::kChange, {.timeline = &call.branch(branch_id)});
+  login.point_in_time = point_in_time_option(call, call.branch());
+  login.endpoint = branch_id;
+  if (login.point_in_time.empty()) {
+    login.endpoint = (endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(call.branch())).id();
+    if (call.query["pooled"].flag()) login.endpoint += "-pooler";
+  }
   const control::Catalog catalog = current_catalog(call);
-  if (database != "postgres") get_entry(catalog.databases, database);
-  const control::Role found = get_entry(catalog.roles, role);
-  const std::string password = found.sealed_password.empty() ? "" : or_throw(reveal_stored_password(call, role, found));
-  const json view = connection_view(call, endpoint, role, password, database, call.query["pooled"].flag());
-  return {{"uri", view["connection_uri"]}, {"jdbc_url", view["jdbc_url"]}};
+  if (login.database != "postgres") get_entry(catalog.databases, login.database);
+  const control::Role found = get_entry(catalog.roles, login.role);
+  if (!found.sealed_password.empty()) login.password = or_throw(reveal_stored_password(call, login.role, found));
+  const state::ProxyConfig& proxy = call.cluster.config.proxy;
+  return {{"uri", format_connection_uri(proxy, login)}, {"jdbc_url", format_jdbc_url(proxy, login)}};
 }
 
 // Removes the psql commands \restrict and \unrestrict that pg_dump puts around its output. Their random key would make
@@ -193,7 +213,8 @@ std::string without_restrict_key(std::string dump) {
 // Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
 std::string wake_for_schema(Call& call, const std::string& branch_id, const Input& lsn, const Input& time) {
   const clients::PointInTime moment = read_point_in_time(lsn, time);
-  if (!lsn.text().empty() || time) return or_throw(control::wake_point_in_time(call.cluster, branch_id, moment));
+  if (!lsn.text().empty() || time || call.branch(branch_id).branch.has_source)
+    return or_throw(control::wake_point_in_time(call.cluster, branch_id, moment));
   const std::string name = call.primary_of(call.branch(branch_id)).name;
   or_throw(control::wake_endpoint(call.cluster, name));
   return name;

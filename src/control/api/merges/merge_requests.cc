@@ -172,6 +172,9 @@ RequestKind read_request_kind(const Input& body) {
 
 void choose_merge_login(Call& call, MergeRequest& request, const jobs::Login& requested) {
   const state::TimelineConfig& target = branch_or_key_parent(call, request.target_branch_id);
+  if (target.branch.has_source)
+    reject_request(kNotAllowed, fmt::format("branch '{}' follows a source, so it is read-only", target.branch_name),
+                   "Print the changes with --sql in 'helium diff' or 'helium undo', and run them on the source.");
   call.primary_of(target);
   const control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {request.tenant, target.id}));
   const jobs::Login login = or_throw(jobs::choose_login_with_password(catalog, requested));

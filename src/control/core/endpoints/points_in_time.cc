@@ -13,9 +13,13 @@
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
 #include "control/store/endpoint_records.h"
+#include "control/core/endpoints/adopted_copies.h"
 
 namespace helium::control {
 namespace {
+
+// Every read of a followed branch is at a new LSN, so idle endpoints would soon reach the project's limit.
+constexpr int64_t kFollowedPointIdleSeconds = 10;
 
 std::string point_name(const state::TimelineConfig& branch, Lsn lsn) {
   return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes());
@@ -70,7 +74,8 @@ Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& t
   endpoint.lsn = point.renewal_lsn;
   endpoint.has_fixed_ports = false;
   endpoint.is_point_in_time = true;
-  endpoint.api_settings.suspend_timeout_seconds = kPointIdleSeconds;
+  endpoint.api_settings.suspend_timeout_seconds =
+      current.branch.has_source ? kFollowedPointIdleSeconds : kPointIdleSeconds;
   return endpoint;
 }
 
@@ -99,7 +104,8 @@ Status register_point(state::Cluster& cluster, Endpoint endpoint) {
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
                                        const clients::PointInTime& moment) {
   HELIUM_TRY(wake_to_clear_secrets(cluster, branch_id));
-  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
+  HELIUM_ASSIGN(Endpoint endpoint, find_point(cluster, branch_id, moment));
+  HELIUM_ASSIGN(const auto copy_lock, redirect_to_adopted_copy(cluster, endpoint));
   const NamedLock named_lock(point_lock_name(endpoint), std::chrono::seconds(25));
   if (!named_lock)
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));

@@ -19,6 +19,7 @@
 #include "control/core/tokens/token_records.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
+#include "control/core/catalog/catalog.h"
 
 namespace helium::control {
 namespace {
@@ -119,10 +120,18 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
                    written.error().full_text());
     remove_route(cluster, id);
   };
-  if (primary) put(timeline.branch.id);
+  if (!primary && timeline.branch.has_source) {
+    route.node = cluster.config.own_node;  // Point-in-time endpoints run on the leader.
+    const Catalog catalog = load_catalog(cluster, timeline.id).value_or(Catalog());
+    for (const auto& [name, role] : catalog.roles)
+      if (catalog.adoption.is_pending && !role.verifier.empty())
+        route.roles[wire::hex_name(name)] = {role.oid, role.verifier};
+  }
+  if (primary || !route.roles.empty()) put(timeline.branch.id);
   // Without a primary, there are no roles to authenticate point-in-time clients against.
   else
     remove_route(cluster, timeline.branch.id);
+  route.roles.clear();
   const bool is_branch_gated = route.gated;
   for (const Endpoint& endpoint : endpoints) {
     route.gated = is_branch_gated || is_being_moved(cluster, endpoint.name);

@@ -24,6 +24,7 @@
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
 #include "common/process/spawn.h"
+#include "control/core/endpoints/adopted_copies.h"
 
 namespace helium::control {
 namespace {
@@ -144,6 +145,7 @@ class CopyRun {
       endpoint.settings.merge(
           select_library_settings(effective_pg_settings(cluster_.config, tenant, primary->settings)));
     endpoint.set_branch(timeline != nullptr ? *timeline : branch);
+    HELIUM_ASSIGN(const auto copy_lock, redirect_to_adopted_copy(cluster_, endpoint));
     // The housekeeper removes point-in-time endpoints that do not run, unless this lock is held.
     const NamedLock named_lock(point_lock_name(endpoint), std::chrono::seconds(25));
     {

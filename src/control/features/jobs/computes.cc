@@ -22,6 +22,7 @@
 #include "control/core/operations/named_lock.h"
 #include "control/store/endpoint_records.h"
 #include "node/daemons/daemons.h"
+#include "control/core/endpoints/adopted_copies.h"
 
 namespace helium::jobs {
 namespace {
@@ -141,6 +142,7 @@ Result<StateCompute> StateCompute::start(Job& job, const State& state) {
   endpoint.is_point_in_time = true;
   // The state may have user mappings that the job's creator must not use, as at the very start of an untrusted copy.
   endpoint.settings = {{"helium.outgoing_connections", "off"}};
+  HELIUM_ASSIGN(const auto copy_lock, control::redirect_to_adopted_copy(*cluster, endpoint));
   StateCompute compute(job, endpoint);
   compute.owner_lock_ = std::make_shared<control::NamedLock>(owner_lock_name(endpoint), Timeout(0));
   HELIUM_TRY(register_and_wake(*cluster, endpoint));

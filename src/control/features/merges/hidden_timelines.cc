@@ -148,7 +148,8 @@ Status remove_unneeded_timelines(control::Engine& engine, state::Cluster& cluste
   HELIUM_TRY(remove_merge_records(cluster, plan_retention(*tenant, std::move(records)).obsolete_records));
 
   const auto is_candidate = [&](const state::TimelineConfig& each) {
-    return control::is_hidden_snapshot(each.branch) && !each.branch.is_purging && !has_job(each.branch.label);
+    return control::is_hidden_snapshot(each.branch) && !control::is_adopted_copy(each.branch) &&
+           !each.branch.is_purging && !has_job(each.branch.label);
   };
   HELIUM_ASSIGN(const std::set<TimelineId> needed, needed_snapshots(cluster, *tenant));
   std::vector<TimelineId> unneeded;
