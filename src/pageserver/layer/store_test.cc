@@ -284,6 +284,28 @@ TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
   EXPECT_TRUE(store->reader().get_versions(Key::control_file(), Lsn(200))->empty());
 }
 
+TEST(Store, RunsOfAnImportComeInAnyOrderAndOtherBlocksFillTheGaps) {
+  const TemporaryDir dir;
+  CreateOptions options = root_options();
+  options.store.limits.partition_bytes = 10 * kPageBytes;
+  const auto block = [](uint32_t number) { return Key::rel_block(test_rel(1 + number / 50), number % 50); };
+  {
+    auto store = *TimelineStore::create(dir.path() / "t", options);
+    const auto import = *store->writer().begin_import();
+    std::set<uint32_t> in_runs;
+    for (const auto& [first, end] : {std::pair(125u, 150u), {20u, 30u}, {50u, 51u}, {5u, 20u}}) {
+      for (uint32_t i = first; i < end; in_runs.insert(i++))
+        ASSERT_TRUE(is_ok(import->add_to_run(block(i), ValueKind::kImage, Bytes(8192, std::byte(i)))));
+    }
+    for (uint32_t i = 0; i < 125; ++i)
+      EXPECT_EQ(import->add(block(i), ValueKind::kImage, Bytes(8192, std::byte(i))).has_value(), !in_runs.contains(i));
+    ASSERT_TRUE(is_ok(import->finish({})));
+  }
+  auto store = *TimelineStore::open(dir.path() / "t", no_ancestor);
+  for (uint32_t i = 0; i < 150; ++i)
+    EXPECT_EQ((*store->reader().get_latest(block(i), Lsn(100))).value().bytes.data()[0], std::byte(i));
+}
+
 TEST(Store, ALargeImportIsWrittenOnePartitionAtATime) {
   const TemporaryDir dir;
   CreateOptions options = root_options();
