@@ -4933,6 +4933,7 @@ components:
         retained_bytes: {type: integer, description: The WAL that the slot holds on the source.}
         copied_bytes: {type: integer}
         copy_bytes: {type: integer}
+        is_standby: {type: boolean, description: The lag and the time then refer to that standby.}
         is_shut_down: {type: boolean, description: The source has stopped cleanly and Helium has all of its WAL.}
         address: {type: string}
         slot: {type: string}

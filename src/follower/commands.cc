@@ -20,6 +20,8 @@ using nlohmann::json;
 Result<json> check_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options));
   HELIUM_ASSIGN(wire::SourceCheck check, inspect_server(server));
+  HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
+  check.hosts = parameters.at("host") + ":" + parameters.at("port");
   if (order.options.mode == wire::SourceMode::kLogical)
     return fail(ErrorCode::kInvalid, "this release has no logical mode");
   HELIUM_TRY(check_physical(server, order, check));

@@ -143,12 +143,15 @@ Status remove_source(const ApiClient& api) {
 Status wait_for_source_shutdown(const ProjectClient& project) {
   print_progress(
       "Now turn off automatic failover, and stop the source's primary cleanly, as with 'pg_ctl stop -m fast'.\nWaiting for its shutdown. Ctrl-C cancels the cutover ...");
+  int lost_polls = 0;
   for (std::string reported;; std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
     HELIUM_ASSIGN(const json response, project.api.get(project.path + "/source"));
     const json& source = response.at("source");
     if (source.at("is_shut_down") || (source.at("state") != "following" && source.at("state") != "connecting"))
       return {};
-    if (const std::string error = field_text(source, "error");
+    // The proof of a shutdown follows the end of the stream by a moment.
+    lost_polls = source.at("state") == "following" ? 0 : lost_polls + 1;
+    if (const std::string error = lost_polls > 15 ? field_text(source, "error") : "";
         std::exchange(reported, error) != error && !error.empty())
       print_progress(
           "Helium has lost the source without seeing a clean shutdown ({}). Start and stop it again, or use --force.",
@@ -168,6 +171,9 @@ Status cut_over(const ProjectClient& project) {
                       field_text(rehearsal.at("branch"), "name"), notes));
     HELIUM_TRY(project.api.change("DELETE", project.path_of(rehearsal.at("branch"))));
     print_progress("The rehearsal has succeeded.{}", notes);
+    if (rehearsal.at("source").value("is_standby", false))
+      return fail(ErrorCode::kInvalid, "the source is a standby",
+                  "Follow its primary first, with 'helium source resume --url URL'.");
     HELIUM_TRY(wait_for_source_shutdown(project));
   }
   HELIUM_ASSIGN(const json response, project.api.change("POST", path, {{"force", source_arguments.is_forced}}));

@@ -14,13 +14,16 @@ namespace fs = std::filesystem;
 
 class TarReader {
  public:
-  explicit TarReader(const ChunkReader& next) : next_(next) {}
+  TarReader(const ChunkReader& next, bool may_be_compressed) : next_(next) {
+    archive_read_support_format_tar(tar_.get());
+    if (!may_be_compressed) return;
+    for (const auto enable :
+         {archive_read_support_filter_gzip, archive_read_support_filter_lz4, archive_read_support_filter_zstd,
+          archive_read_support_filter_xz, archive_read_support_filter_bzip2})
+      enable(tar_.get());
+  }
 
   Result<bool> read_members(const std::string& destination, const std::function<Status(const TarMember&)>& visit) {
-    for (const auto support :
-         {archive_read_support_format_tar, archive_read_support_filter_gzip, archive_read_support_filter_lz4,
-          archive_read_support_filter_zstd, archive_read_support_filter_xz, archive_read_support_filter_bzip2})
-      support(tar_.get());
     if (archive_read_open(tar_.get(), this, nullptr, &TarReader::feed, nullptr) != ARCHIVE_OK)
       return fail(last_error());
     while (true) {
@@ -134,12 +137,14 @@ Result<std::map<std::string, fs::path>> tars_in(const fs::path& dir) {
 }  // namespace
 
 Result<bool> unpack_tar(const ChunkReader& next, const std::string& destination, ScratchCopy& copy) {
-  return read_tar(next, destination, [&](const TarMember& member) { return unpack_member(member, copy); });
+  return TarReader(next, /*may_be_compressed=*/true).read_members(destination, [&](const TarMember& member) {
+    return unpack_member(member, copy);
+  });
 }
 
 Result<bool> read_tar(const ChunkReader& next, const std::string& destination,
                       const std::function<Status(const TarMember&)>& visit) {
-  return TarReader(next).read_members(destination, visit);
+  return TarReader(next, /*may_be_compressed=*/false).read_members(destination, visit);
 }
 
 Status copy_tars(const fs::path& source, ScratchCopy& copy) {

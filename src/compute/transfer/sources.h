@@ -24,7 +24,7 @@ struct TarMember {
   uint64_t bytes;
   ChunkReader content;
 };
-// Calls `visit` for each member. The other arguments and the result are as for unpack_tar().
+// Calls `visit` for each member of an uncompressed tar. The other arguments and the result are as for unpack_tar().
 Result<bool> read_tar(const ChunkReader& next, const std::string& destination,
                       const std::function<Status(const TarMember&)>& visit);
 

@@ -95,6 +95,17 @@ std::vector<Parameters> each_host(const Parameters& parameters) {
   return hosts;
 }
 
+bool proves_shutdown(std::string_view error) {
+  constexpr std::string_view kFailed = " failed: ";
+  const bool has_tried = error.contains(kFailed);
+  while (error.contains(kFailed)) {
+    error.remove_prefix(error.find(kFailed) + kFailed.size());
+    if (!error.starts_with("Connection refused") && !error.starts_with("FATAL: the database system is shutting down"))
+      return false;
+  }
+  return has_tried;
+}
+
 Result<SourceConnection> SourceConnection::open(const wire::SourceOptions& options, const Parameters& overrides) {
   HELIUM_ASSIGN(Parameters parameters, source_parameters(options));
   for (const auto& [name, value] : overrides) parameters[name] = value;

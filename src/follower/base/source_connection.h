@@ -26,6 +26,9 @@ Result<Parameters> source_parameters(const wire::SourceOptions& options);
 // Returns the parameters that select each single host of a URL with several.
 std::vector<Parameters> each_host(const Parameters& parameters);
 
+// Returns true if an error of open() shows that no server runs at any address that libpq has tried.
+bool proves_shutdown(std::string_view error);
+
 class SourceConnection {
  public:
   // `overrides` can be, for example, {{"replication", "true"}} or {{"dbname", "shop"}}.

@@ -23,6 +23,12 @@ TEST(SourceParameters, VerifiesTlsAndFindsThePrimaryByDefault) {
   EXPECT_EQ(each_host(parameters).at(1).at("port"), "2");
 }
 
+TEST(SourceConnection, EveryAddressMustRefuseToProveAShutdown) {
+  EXPECT_TRUE(proves_shutdown("a failed: Connection refused Is the server running? b failed: Connection refused"));
+  EXPECT_FALSE(proves_shutdown("a failed: Connection refused b failed: FATAL: no pg_hba.conf entry"));
+  EXPECT_FALSE(proves_shutdown("could not translate host name"));
+}
+
 TEST(SourceHealth, RecognizesNamesThatMatchTheFollower) {
   for (const char* names : {"*", "ANY 1 (a,*)", "2 (a, \"Helium\")"}) EXPECT_TRUE(matches_helium(names)) << names;
   for (const char* names : {"", "FIRST 1 (helium2, a)"}) EXPECT_FALSE(matches_helium(names)) << names;

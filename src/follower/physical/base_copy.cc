@@ -93,10 +93,14 @@ Status BaseCopy::flush() {
       fmt::format("/v1/tenant/{}/timeline/{}/import/backup?batch={}", to_string(spec_.timeline.tenant),
                   to_string(spec_.timeline.timeline), batches_++);
   last_request_ = std::async(std::launch::async, [this, path, batch = std::exchange(batch_, {})]() -> Status {
-    const Result<std::string> sent =
-        http::expect_ok(http::request(spec_.pageserver_apis.at(0), "POST", path, batch, std::chrono::seconds(100)));
-    if (sent) return {};
-    log::info("could not send a batch of the copy", {{"error", sent.error()}});
+    for (int attempt = 0; attempt < 15; ++attempt) {
+      const Result<std::string> sent =
+          http::expect_ok(http::request(spec_.pageserver_apis.at(0), "POST", path, batch, std::chrono::seconds(60)));
+      if (sent) return {};
+      log::info("could not send a batch of the copy", {{"error", sent.error()}});
+      if (sent.error().code != ErrorCode::kUnavailable && sent.error().code != ErrorCode::kTimeout) break;
+      std::this_thread::sleep_for(std::chrono::seconds(2));
+    }
     return fail(ErrorCode::kUnavailable, "the pageserver did not accept the files");
   });
   return {};

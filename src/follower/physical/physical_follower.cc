@@ -29,6 +29,8 @@ class PhysicalFollower {
   [[noreturn]] void run() {
     if (order_.needs_copy && order_.start_lsn.is_valid())
       end_in(FollowerState::kCopyFailed, "the follower was restarted");
+    const PeriodicTask other_hosts(15s, PeriodicTask::FirstRun::kAfterInterval,
+                                   [this] { advance_slots_of_other_hosts(); });
     for (int failures = 0;;) {
       exchange_.note_progress();
       order_ = *exchange_.order();
@@ -64,10 +66,33 @@ class PhysicalFollower {
     for (;; exchange_.note_progress()) std::this_thread::sleep_for(1s);
   }
 
+  // Each host must refuse connections, or be a standby.
+  bool has_no_primary() const {
+    return std::ranges::all_of(each_host(source_parameters(order_.options).value()), [&](const Parameters& host) {
+      Result<SourceConnection> server = SourceConnection::open(order_.options, host);
+      return server ? server->query("SELECT WHERE pg_is_in_recovery()").value_or(Rows()).size() == 1
+                    : proves_shutdown(server.error().message);
+    });
+  }
+
+  // A former primary keeps its slot, which would hold WAL up to the limit. Once advanced, it serves the next failover.
+  void advance_slots_of_other_hosts() const {
+    const wire::SourceOrder order = *exchange_.order();
+    const Result<Parameters> parameters = source_parameters(order.options);
+    if (!parameters || each_host(*parameters).size() == 1) return;
+    Lsn committed;
+    exchange_.update([&](wire::SourceReport& report) { committed = report.commit_lsn; });
+    for (const Parameters& host : each_host(*parameters)) {
+      if (Result<SourceConnection> server = SourceConnection::open(order.options, host))
+        (void)server->query(fmt::format(
+            "SELECT pg_replication_slot_advance(slot_name, '{1}') FROM pg_replication_slots WHERE slot_name = '{0}' AND NOT active AND restart_lsn < '{1}' AND pg_is_in_recovery()",
+            order.slot, to_string(committed)));
+    }
+  }
+
   // A primary counts as shut down for as long as frequent attempts prove that it does not run.
   void report_failure(const std::string& error) {
-    const bool is_down = (error.contains("Connection refused") || error.contains("is shutting down")) &&
-                         !error.contains("timeout") && !error.contains("No route");
+    const bool is_down = seen_down_at_ && has_no_primary();
     if (seen_down_at_ && Clock::now() - *seen_down_at_ > 3s) seen_down_at_.reset();
     if (seen_down_at_ && is_down) seen_down_at_ = Clock::now();
     exchange_.update([&](wire::SourceReport& report) {
@@ -112,6 +137,7 @@ class PhysicalFollower {
       return fail(ErrorCode::kUnavailable, "the server has missed a failover that the branch has followed",
                   kNewCopyHint);
     if (verdict.kind == HistoryVerdict::kForked) {
+      (void)inspect(/*creates_slot=*/true);  // The slot holds the WAL until the next follower runs.
       fork_lsn_ = verdict.fork_lsn;
       return fail(ErrorCode::kInvalid,
                   fmt::format("a failover of the source has lost its WAL after {}", to_string(*fork_lsn_)));
@@ -138,6 +164,8 @@ class PhysicalFollower {
       report.problems.insert(report.problems.end(), health.problems.begin(), health.problems.end());
       report.retained_bytes = health.retained_bytes;
       report.catalog = catalog;
+      if (report.is_standby != health.is_standby) report.complete_until = 0;
+      report.is_standby = health.is_standby;
     });
     if (health.has_checksums != order_.has_checksums)
       return fail(ErrorCode::kInvalid, "the source's setting data_checksums has changed", kNewCopyHint);
@@ -200,13 +228,13 @@ class PhysicalFollower {
     while (!tail.empty() && tail.front().start < removed_before_) tail.pop_front();
     const bool needs_earlier_segments = !tail.empty() && tail.front().start < last_segment;
 
-    std::atomic<bool> must_reconnect = false, has_lost_primary = false;
+    std::atomic<bool> must_reconnect = false;
     const PeriodicTask monitor(5s, PeriodicTask::FirstRun::kAfterInterval, [&] {
       const Result<SourceHealth> now = inspect(/*creates_slot=*/false);
-      must_reconnect = now ? now->is_synchronous != health.is_synchronous : now.error().code == ErrorCode::kInvalid;
-      has_lost_primary = now && std::ranges::count(now->problems, "standby_disconnected", &wire::SourceProblem::id) > 0;
+      must_reconnect = now ? now->is_synchronous != health.is_synchronous || now->is_standby != health.is_standby
+                           : now.error().code == ErrorCode::kInvalid;
     });
-    std::optional<WalReceiver> receiver;
+
     const auto on_poll = [&]() -> Status {
       const wire::SourceOrder order = *exchange_.order();
       if (must_reconnect || order.options != order_.options)
@@ -216,18 +244,16 @@ class PhysicalFollower {
       exchange_.update([&](wire::SourceReport& report) {
         report.state = order.needs_copy ? FollowerState::kCopying : FollowerState::kFollowing;
         report.error.clear();
-        report.is_shut_down = has_lost_primary && receiver->is_at_shutdown();
       });
       return finish_copy_if_complete();
     };
-    receiver.emplace(
+    WalReceiver receiver(
         server, sink_, exchange_,
         WalReceiver::Options{order_.slot, order_.history, server_end, health.is_synchronous,
                              [this](const pg::WalRecordView& view) { return check_record(view); }, on_poll},
         std::move(tail), last_record);
-    Status streamed = receiver->run();
-    if (!health.is_standby && receiver->has_server_finished() && receiver->is_at_shutdown())
-      seen_down_at_ = Clock::now();
+    Status streamed = receiver.run();
+    if (!health.is_standby && receiver.has_server_finished() && receiver.is_at_shutdown()) seen_down_at_ = Clock::now();
     if (streamed) return {};
     if (streamed.error().code == ErrorCode::kCorrupt) has_streamed_ = false;
     if (streamed.error().code == ErrorCode::kExists) streamed.error().hint = kNewCopyHint;

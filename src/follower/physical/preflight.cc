@@ -30,6 +30,8 @@ SELECT id, blocks, message, fix FROM (VALUES
   {1} AND pg_is_in_recovery() AND NOT (pg_control_checkpoint()).full_page_writes),
 ('wal_compression', false, 'Compressed page images would make the history in Helium smaller.',
   'ALTER SYSTEM SET wal_compression = on; SELECT pg_reload_conf();', current_setting('wal_compression') = 'off'),
+('cutover_standby', false, 'A standby cannot show that its primary has stopped. Follow the primary before a cutover, with "helium source resume --url".', '',
+  pg_is_in_recovery()),
 ('cutover_superusers', false, (SELECT 'After a cutover, these roles are no longer superusers: ' || string_agg(rolname, ', ') || '.'
   FROM pg_roles WHERE rolsuper AND rolcanlogin), '', true),
 ('cutover_slots', false, (SELECT 'These logical slots do not exist after a cutover: ' || string_agg(slot_name, ', ') || '.'

@@ -9,7 +9,7 @@ namespace helium::pageserver {
 
 Result<bool> BackupImport::intercept(const wire::ImportEntry& entry) {
   using enum wire::ImportEntryKind;
-  constexpr uint64_t kSmallFileBytesMax = 64 << 20;
+  constexpr uint64_t kSmallFileBytesMax = 64 << 20, kFilesMax = 1'000'000;
   const Error malformed{ErrorCode::kInvalid, "the source's base backup is malformed"};
   if (entry.kind == kBackupEnd) {
     if (entry.content.size() > 4096) return fail(malformed);
@@ -22,10 +22,15 @@ Result<bool> BackupImport::intercept(const wire::ImportEntry& entry) {
   }
   if (entry.kind != kContinuation) {
     file_bytes_ = 0;
+    has_pages_ = pg::parse_rel_path(entry.path) || pg::parse_slru_path(entry.path);
+    if (++files_ > kFilesMax) return fail(ErrorCode::kInvalid, "the source has more than a million files");
     large_file_ = entry.kind == kLargeFile ? pg::parse_rel_path(entry.path) : std::nullopt;
   }
   uint64_t block = file_bytes_ / pg::kBlockSize;
   file_bytes_ += entry.content.size();
+  if (!has_pages_ && (other_bytes_ += entry.content.size()) > kSmallFileBytesMax)
+    return fail(ErrorCode::kInvalid, "the source's data directory has more than 64 MB in files that are not relations",
+                "Remove core dumps and other stray files from it.");
   if (!large_file_)
     return file_bytes_ <= kSmallFileBytesMax && std::ranges::count(entry.path, '/') < 8 ? Result<bool>(false)
                                                                                         : fail(malformed);
@@ -44,10 +49,14 @@ Result<bool> BackupImport::intercept(const wire::ImportEntry& entry) {
 Status BackupImport::add_batch(uint64_t number, ByteView batch) {
   MutexLock lock(mutex_);
   changed_.wait_for(lock, std::chrono::seconds(30), [&]() REQUIRES(mutex_) { return import_ != nullptr || !upload_; });
+  if (number + 1 == batches_) return {};
   if (import_ == nullptr || end_) return fail(ErrorCode::kInvalid, "the import accepts no files now");
   const Status added = upload_->add_batch(
       number, batch, [&](const wire::ImportEntry& entry) REQUIRES(mutex_) { return intercept(entry); });
-  if (!added) end_.emplace(fail(added.error()));
+  if (added)
+    ++batches_;
+  else
+    end_.emplace(fail(added.error()));
   changed_.notify_all();
   return added;
 }

@@ -22,7 +22,7 @@ class BackupImport {
   // failure, the timeline may exist, and must be deleted without being used.
   Status run(Tenants& tenants, const TenantTimelineId& id, ImageProgress& progress);
 
-  // An error also ends run().
+  // The last batch may be repeated. An error also ends run().
   Status add_batch(uint64_t number, ByteView batch);
 
  private:
@@ -36,6 +36,9 @@ class BackupImport {
   std::shared_ptr<ImportUpload> upload_ GUARDED_BY(mutex_);   // Null after fill().
   layer::ImageImport* import_ GUARDED_BY(mutex_) = nullptr;   // Set while fill() waits for batches.
   std::optional<pg::RelFile> large_file_ GUARDED_BY(mutex_);  // The last file, if it is a large one.
+  bool has_pages_ GUARDED_BY(mutex_) = false;                 // True if the last file is a relation or an SLRU segment.
+  uint64_t files_ GUARDED_BY(mutex_) = 0, batches_ GUARDED_BY(mutex_) = 0;
+  uint64_t other_bytes_ GUARDED_BY(mutex_) = 0;  // Of the files without pages, which the import holds in memory.
   uint64_t file_bytes_ GUARDED_BY(mutex_) = 0;
   std::optional<Result<wire::BackupEnd>> end_ GUARDED_BY(mutex_);
 };

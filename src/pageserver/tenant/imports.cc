@@ -16,6 +16,7 @@ namespace helium::pageserver {
 namespace {
 
 constexpr int kMaxConcurrentImports = 4;  // Each import holds the pages of one key partition in memory.
+constexpr int kMaxConcurrentBackups = 16;
 
 Error unknown_import(const TenantTimelineId& id) {
   return {ErrorCode::kNotFound,
@@ -105,9 +106,12 @@ Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> upload
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
   if (imports_.contains(id))
     return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was already started", id.timeline));
-  if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >=
-      kMaxConcurrentImports)
-    return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", kMaxConcurrentImports),
+  // Backups can take hours, so they must not use up the limit of the others.
+  const int limit = backup ? kMaxConcurrentBackups : kMaxConcurrentImports;
+  if (std::ranges::count_if(imports_, [&](const auto& each) {
+        return !each.second->has_ended && !each.second->backup == !backup;
+      }) >= limit)
+    return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", limit),
                 "Try again later.");
   auto added = std::make_shared<Import>();
   NewTimeline request;

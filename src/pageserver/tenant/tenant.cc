@@ -441,7 +441,7 @@ Status Tenant::promote(const TimelineId& id) {
 
 Status Tenant::delete_timeline(const TimelineId& id) {
   HELIUM_TRY(check_active());
-  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree(/*during_backups=*/true));
   HELIUM_TRY(check_active());
   if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
     return fail(ErrorCode::kExists, fmt::format("cannot delete timeline {} while a compute uses it", id),
@@ -486,7 +486,7 @@ Result<TenantConfig> Tenant::config() const {
 
 Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   HELIUM_TRY(check_active());
-  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
+  HELIUM_ASSIGN(const auto exclusive_lock, lock_tree(/*during_backups=*/true));
   HELIUM_TRY(check_active());
   const Result<TenantConfig> before = config();
   if (!before && before.error().code != ErrorCode::kCorrupt) return before;

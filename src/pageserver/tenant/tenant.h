@@ -185,7 +185,9 @@ class Tenant {
   using TreeLock = std::unique_lock<std::shared_mutex>;
   // Locks tree_mutex_ exclusively. It never waits for an import, because the caller's thread and locks also serve other
   // tenants.
-  Result<TreeLock> lock_tree();
+  // With `during_backups`, an import that is still receiving a base backup does not count.
+  Result<TreeLock> lock_tree(bool during_backups = false);
+  Status fill_without_tree_lock(const NewTimeline& request, layer::TimelineStore& store);
   TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
@@ -220,6 +222,7 @@ class Tenant {
   // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
   Mutex imports_mutex_;
   std::set<ImageProgress*> imports_ GUARDED_BY(imports_mutex_);
+  size_t unlocked_imports_ GUARDED_BY(imports_mutex_) = 0;  // How many of them do not hold tree_mutex_.
   // Serializes changes to the tree of timelines. Timeline creation, GC and WAL expiry take it shared. All other changes
   // of stores_ (attach, rebuild, promotion, deletion, new settings, stop) take it exclusively. Reads do not take it.
   // std::shared_mutex has no annotations, so the thread-safety analysis does not check this lock.

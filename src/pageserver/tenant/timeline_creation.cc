@@ -61,9 +61,9 @@ layer::TenantStore::ShouldRetry upload_retry_policy(const NewTimeline& request) 
 
 }  // namespace
 
-Result<Tenant::TreeLock> Tenant::lock_tree() {
+Result<Tenant::TreeLock> Tenant::lock_tree(bool during_backups) {
   const MutexLock lock(imports_mutex_);
-  if (imports_.empty()) return TreeLock(tree_mutex_);
+  if (imports_.size() == (during_backups ? unlocked_imports_ : 0)) return TreeLock(tree_mutex_);
   return fail(ErrorCode::kUnavailable, fmt::format("an import is running in tenant {}", id_),
               "Try again when it has ended.");
 }
@@ -72,6 +72,20 @@ Tenant::TreeLock Tenant::cancel_imports_and_lock_tree() {
   const MutexLock lock(imports_mutex_);
   for (ImageProgress* each : imports_) each->canceled = true;
   return TreeLock(tree_mutex_);
+}
+
+// A backup can take hours, and branches must be deleted meanwhile. Its store is not yet known to anything else. The
+// caller holds tree_mutex_ in shared mode.
+Status Tenant::fill_without_tree_lock(const NewTimeline& request, layer::TimelineStore& store) {
+  tree_mutex_.unlock_shared();
+  MutexLock lock(imports_mutex_);
+  ++unlocked_imports_;
+  lock.unlock();
+  const Status filled = request.fill(store);
+  lock.lock();
+  --unlocked_imports_;
+  tree_mutex_.lock_shared();
+  return filled && request.progress->canceled ? fail(ErrorCode::kCanceled, "the import was canceled") : filled;
 }
 
 Status Tenant::import_timeline(const NewTimeline& request) {
@@ -109,8 +123,10 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
   if (request.fill)
-    return stores_.create({.timeline_id = request.id, .start_lsn = request.fill_lsn}, request.fill,
-                          upload_retry_policy(request));
+    return stores_.create(
+        {.timeline_id = request.id, .start_lsn = request.fill_lsn},
+        [&](layer::TimelineStore& store) { return fill_without_tree_lock(request, store); },
+        upload_retry_policy(request));
   std::shared_ptr<const ProjectTemplate> project;
   std::optional<ClusterImage> own_image;
   if (request.from_template) {

@@ -13,8 +13,10 @@ import pytest
 from harness import failpoints
 from harness.cluster import freeze, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
+from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import lose_machine, restore_command, wait_for_state_upload
 from harness.sources import SOURCE_PASSWORD, Followed, contents
+from harness.stock_standby import AS_USER
 
 
 def test_a_source_is_checked_followed_branched_and_cut_over(own_api, servers):
@@ -55,8 +57,8 @@ def test_a_source_is_checked_followed_branched_and_cut_over(own_api, servers):
 
 def connect_after_cutover(main, user, password):
     [endpoint] = main.api("GET", main.path + "/endpoints")["endpoints"]
-    port = json.loads((main.cluster.repo / "config.json").read_text())["proxy"]["listen"]["port"]
-    return psycopg.connect(host=endpoint["host"], hostaddr="127.0.0.1", port=port, user=user, password=password, dbname="postgres",
+    host, port = endpoint["host"].split(":")
+    return psycopg.connect(host=host, hostaddr="127.0.0.1", port=port, user=user, password=password, dbname="postgres",
                            sslmode="require", autocommit=True)
 
 
@@ -108,7 +110,7 @@ def test_a_cutover_survives_a_crash_and_reports_a_restarted_source(own_api, serv
 @pytest.mark.long
 def test_no_failure_of_helium_blocks_the_commits_or_the_shutdown_of_the_source(own_api, servers):
     cluster, source = own_api.cluster, servers.primary(wal_sender_timeout=0)
-    cluster.expect_log("killing.*agent", "safekeeper", "WAL stream")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     source.sql("CREATE TABLE t (n int)")
     main = Followed.add(own_api, source.url())
 
@@ -128,7 +130,7 @@ def test_no_failure_of_helium_blocks_the_commits_or_the_shutdown_of_the_source(o
             os.kill(pid, signal.SIGCONT)
     main.catch_up(source)
     cluster.stop()
-    assert source.sql("SELECT FROM pg_stat_replication") == []
+    assert source.sql("SELECT pid FROM pg_stat_replication") == []
     write_and_restart()
     cluster.start()
     main.catch_up(source)
@@ -177,7 +179,10 @@ def test_a_lost_slot_is_created_again_or_leads_to_a_new_copy(own_api, servers):
     lose_wal(8)
     main.wait_for(lambda status: status["state"] == "needs_copy", "the limit of one automatic copy a day")
     wait_until(lambda: "source_stopped" in main.findings(), 60, "the finding", 1)
-    main.command("resume", "--copy")
+    main.command("resume", "--copy", "--max-rate", "4MB")
+    main.wait_for(lambda status: status["state"] == "copying" and status["copied_bytes"], "the copy")
+    own_api("DELETE", child.path + "?hard_delete=true")
+    assert main.status()["state"] == "copying"
     main.catch_up(source)
     assert main.value("SELECT sum(n) FROM t") == 15
 
@@ -220,8 +225,21 @@ def test_a_drill_and_a_restored_cluster_leave_the_slot_alone(make_cluster_of, te
     source.sql("INSERT INTO t VALUES (2)")
     cluster.helium(*restore, "--accept-loss")
     cluster.start()
-    assert main.status()["state"] == "paused" and source.sql("SELECT FROM pg_stat_replication") == []
+    assert main.status()["state"] == "paused" and source.sql("SELECT pid FROM pg_stat_replication") == []
     main.command("resume")
     main.catch_up(source)
     with main.opened() as connect:
         assert contents(connect) == contents(source.connect)
+
+
+@pytest.mark.long
+def test_the_certificate_and_the_name_of_the_source_are_verified(own_api, servers):
+    cluster, source = own_api.cluster, servers.primary()
+    subprocess.run([*AS_USER, "openssl", "req", "-x509", "-nodes", "-subj", "/CN=localhost", "-keyout", "server.key", "-out", "server.crt"],
+                   cwd=source.data, check=True, capture_output=True)
+    source.configure(ssl="on")
+    url, authority = source.url().partition("?")[0], ("--ca-file", str(source.data / "server.crt"))
+    assert "certificate verify failed" in cluster.expect_error("source", "check", url.replace("127.0.0.1", "localhost"))
+    assert "does not match" in cluster.expect_error("source", "check", url, *authority)
+    cluster.helium("source", "add", url.replace("127.0.0.1", "localhost"), *authority, "--project", "shop")
+    assert source.sql("SELECT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)") == [(True,)]

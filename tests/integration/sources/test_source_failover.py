@@ -12,6 +12,7 @@ import time
 import pytest
 
 from harness.cluster import PG_BIN, freeze, pid_alive, wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.sources import SOURCE_PASSWORD, Followed, check_integrity, contents
 from harness.stock_standby import AS_USER
 
@@ -28,7 +29,7 @@ def check_equal(main, primary):
 
 def test_crashes_inside_records_leave_no_gap_and_no_duplicate(own_api, servers, temp_dir):
     cluster, source = own_api.cluster, servers.primary(wal_buffers="64kB")
-    cluster.expect_log("safekeeper", "WAL stream", "killing.*agent")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     source.pgbench_init()
     (temp_dir / "long.sql").write_text("SELECT pg_logical_emit_message(false, 'long', repeat('x', 700000));")
     main = Followed.add(own_api, source.url(), wait=False, copy_bytes_per_second=10 << 20)
@@ -161,6 +162,7 @@ def test_a_patroni_pair_is_followed_through_a_switchover_and_a_crash(own_api, se
             "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 5, "postgresql": {"parameters": {"max_slot_wal_keep_size": "1GB"}}},
                           "pg_hba": ["host all,replication all all trust"]},
             "postgresql": {"listen": sql, "connect_address": sql, "bin_dir": str(PG_BIN), "data_dir": str(server.data), "pgpass": f"{server.data}.pass",
+                           "basebackup": {"checkpoint": "fast"},
                            "parameters": {"unix_socket_directories": str(temp_dir)},
                            "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "follower", "password": SOURCE_PASSWORD}}}}))
         process = start(server.name, "patroni", f"{server.name}.yml")
@@ -191,3 +193,19 @@ def test_a_patroni_pair_is_followed_through_a_switchover_and_a_crash(own_api, se
     load.wait_after_server_loss()
     check_primary(a)
     assert [each["action"] for each in own_api("GET", main.project + "/operations")["operations"]].count("import_data") == 1
+
+
+def test_a_cutover_needs_proof_that_no_host_is_a_primary(own_api, servers):
+    first = servers.primary(wal_keep_size="256MB")
+    second = servers.standby(first)
+    main = Followed.add(own_api, second.url())
+    assert "the source is a standby" in own_api.cluster.run("source", "cutover", "--project", main.project_id, check=False).stderr
+    main.command("resume", "--url", first.url(second))
+    wait_until(lambda: second.slots() == [] and first.slots() == [main.status()["slot"]], 60, "the slot to move")
+    main.catch_up(first)
+    first.stop()
+    main.wait_for(lambda status: status["is_shut_down"], "the shutdown")
+    (second.data / "pg_hba.conf").write_text("host all postgres all trust\n")
+    second.sql("SELECT pg_reload_conf(), pg_promote()")
+    main.wait_for(lambda status: not status["is_shut_down"], "the doubt about the second host")
+    assert "shut down cleanly" in own_api.send("POST", main.project + "/source/cutover", {})[1]["message"]

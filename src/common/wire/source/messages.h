@@ -72,6 +72,7 @@ HELIUM_FIELDS(SourceCatalog, roles, databases)
 struct SourceCheck {
   SourceMode mode = SourceMode::kPhysical;  // Never kAuto.
   std::string address{};                    // "USER@HOST:PORT/DATABASE"
+  std::string hosts{};                      // All hosts and ports of the URL.
   int pg_version = 0;                       // The major version.
   std::string system_id{};                  // In decimal. Empty if the role may not read it.
   bool has_checksums = false, is_standby = false;
@@ -83,7 +84,7 @@ struct SourceCheck {
   std::vector<std::string> extensions{};
   std::vector<std::string> collation_versions{};  // Of the libraries that are in use: "libc 2.36", "icu 153.120".
 };
-HELIUM_FIELDS(SourceCheck, minor_version, extensions, collation_versions, mode, address, pg_version, system_id,
+HELIUM_FIELDS(SourceCheck, hosts, minor_version, extensions, collation_versions, mode, address, pg_version, system_id,
               has_checksums, is_standby, size_bytes, catalog, problems)
 
 // A PostgreSQL timeline of the source, and the position at which it begins.
@@ -128,9 +129,10 @@ struct SourceReport {
   Lsn start_lsn{};          // Where the WAL of the running copy begins.
   SourceHistory history{};  // If it is not empty, the follower waits for an order that has it.
   Lsn fork_lsn{};
+  bool is_standby = false;    // `complete_until` then says nothing about the commits of its primary.
   bool is_shut_down = false;  // The last record is the source's shutdown checkpoint, and it has not run since.
 };
 HELIUM_FIELDS(SourceReport, state, error, copied_bytes, copy_bytes, source_lsn, commit_lsn, complete_until,
-              retained_bytes, problems, catalog, start_lsn, history, fork_lsn, is_shut_down)
+              retained_bytes, problems, catalog, start_lsn, history, fork_lsn, is_standby, is_shut_down)
 
 }  // namespace helium::wire

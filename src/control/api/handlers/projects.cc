@@ -141,7 +141,7 @@ json recovered_project_response(Call& call) {
 json visible_operation_view(const Call& call, const control::Operation& operation) {
   const auto reads_schema = [](const control::Step& step) {
     using enum control::StepKind;
-    return step.kind == kCopy || step.kind == kUpgrade || step.kind == kChangeCatalog;
+    return step.kind == kCopy || step.kind == kCopySource || step.kind == kUpgrade || step.kind == kChangeCatalog;
   };
   json view = operation_view(operation);
   if (std::ranges::none_of(operation.steps, reads_schema) || is_authorized(call, Permission::kAnyWriter)) return view;

@@ -93,6 +93,7 @@ json source_view(Call& call) {
             {"retained_bytes", report.retained_bytes},
             {"copied_bytes", report.copied_bytes},
             {"copy_bytes", report.copy_bytes},
+            {"is_standby", report.is_standby},
             {"is_shut_down", report.is_shut_down && !source.is_paused}};
   if (status.lag_seconds)
     view.update({{"lag_seconds", *status.lag_seconds}, {"complete_until", rfc3339(report.complete_until)}});
@@ -106,6 +107,32 @@ json source_view(Call& call) {
 }
 
 json changed_source_response(Call& call) { return with_operation(call, "source", source_view(call)); }
+
+// Copies and the attempts to drop a slot use resources that all organizations share.
+void check_source_share(Call& call, const std::string& org_id) {
+  int copies = 0, removals = 0;
+  for (const sources::Source& each : or_throw(sources::list_sources(call.cluster))) {
+    if (each.org_id != org_id) continue;
+    removals += each.is_removed;
+    copies += sources::current_status(call.cluster, each).state == "copying";
+  }
+  if (copies >= 3)
+    reject_request(kNotAllowed, "the organization is already copying three sources",
+                   "Try again when one has finished.");
+  if (removals >= 10)
+    reject_request(kNotAllowed, "Helium cannot drop the slots of ten removed sources of the organization",
+                   "Ask the server's operator to give up on them.");
+}
+
+// The slot on the previous server becomes a removed source of its own, so that it is dropped or reported.
+void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& source) {
+  const wire::SourceOptions options = or_throw(sources::full_order(call.cluster, previous)).options;
+  previous.tenant = random_id<TenantId>();
+  previous.is_removed = true;
+  or_throw(sources::set_options(call.cluster, previous, options));
+  sources::stage_source(call.cluster, previous);
+  source.order.slot = "helium_" + to_string(previous.tenant).substr(0, 16);
+}
 
 void add_source(Call& call) {
   const Input project = call.body["project"].required();
@@ -123,6 +150,7 @@ void add_source(Call& call) {
                            .order = {.slot = "helium_" + to_string(tenant.id).substr(0, 16)},
                            .check = check,
                            .checked_at = now.at};
+    check_source_share(call, source.org_id = people::organization_of(tenant.project));
     or_throw(sources::set_options(call.cluster, source, options));
     or_throw(sources::plan_physical_copy(call.cluster, operation, source));
     or_reject(control::rename_branch(tenant, tenant.timelines.back(), "main"));
@@ -147,8 +175,10 @@ void update_source(Call& call) {
   // Another authority could certify a server that would get the stored password.
   if (input["ca_certificate"]) input["url"].required();
   order.options = read_source_options(input, order.options);
+  const sources::Source previous = source;
   source.is_paused = input["paused"].flag(source.is_paused);
-  if (!source.is_paused || input["copy"].flag()) {
+  source.is_restored &= source.is_paused;
+  if (!source.is_paused || input["copy"].flag() || input["url"]) {
     source.check = examine_source(call, order);
     source.checked_at = state::unix_millis();
     reject_unless_followable(source.check, order.options);
@@ -162,6 +192,9 @@ void update_source(Call& call) {
     source.stop_reason = "a user has asked for it";
   }
   call.submit([&](control::Operation&, state::Instant) {
+    const bool moves = source.check.mode == wire::SourceMode::kPhysical && source.check.hosts != previous.check.hosts;
+    if (moves || input["copy"].flag()) check_source_share(call, source.org_id);
+    if (moves) stage_move_of_slot(call, previous, source);
     or_throw(sources::set_options(call.cluster, source, order.options));
     sources::stage_source(call.cluster, source);
     if (!source.order.needs_copy)
@@ -178,7 +211,7 @@ json remove_source(Call& call) {
   sources::observe_source(source.tenant, [](sources::Observation& seen) { seen = {}; });
   sources::reconcile_source(call.engine, call.cluster, source.tenant);
   const bool is_gone = !or_throw(sources::load_source(call.cluster, source.tenant)).tenant.is_valid();
-  const json response{{"slot_dropped", is_gone && source.cut_over_at == 0},
+  const json response{{"slot_dropped", is_gone && source.cut_over_at == 0 && !source.is_restored},
                       {"sql", sources::removal_sql(source)},
                       {"keeps_trying", !is_gone && !call.query["force"].flag()}};
   if (!is_gone && call.query["force"].flag()) {

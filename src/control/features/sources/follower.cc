@@ -118,7 +118,7 @@ Status stage_catalog_of_source(state::Cluster& cluster, const Source& source, Ti
 
 Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Source& source, TimelineId timeline) {
   HELIUM_ASSIGN(const wire::SourceOrder order, full_order(cluster, source));
-  const std::string name = "follower-" + to_string(timeline);
+  const std::string name = follower_name(timeline);
   const auto send = [&]() -> Result<std::string> {
     HELIUM_ASSIGN(const state::Endpoint endpoint, control::find_endpoint(cluster, name));
     return http::expect_ok(control::call_agent(cluster, endpoint, "POST", wire::kSourceOrderPath, json_text(order),
@@ -145,7 +145,7 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
       return stage_catalog_of_source(cluster, source, timeline);
     }));
   }
-  clients::note_source_time(timeline, report.complete_until);
+  if (!report.is_standby) clients::note_source_time(timeline, report.complete_until);
   observe_source(source.tenant, [&](Observation& seen) {
     const int64_t complete_until = report.complete_until != 0 ? report.complete_until : seen.report.complete_until;
     seen.report = report;

@@ -7,6 +7,8 @@
 
 namespace helium::sources {
 
+inline std::string follower_name(const TimelineId& timeline) { return "follower-" + to_string(timeline); }
+
 // Examines a source, and compares it with this installation. It changes nothing.
 Result<wire::SourceCheck> check_source(const state::Cluster& cluster, const wire::SourceOrder& order);
 

@@ -93,8 +93,23 @@ class SourceCopy {
     if (report.state == wire::FollowerState::kCopyFailed) return fail(failure(report.error));
     if (report.start_lsn.is_valid() && !source_.order.start_lsn.is_valid())
       HELIUM_TRY(create_in_storage(report.start_lsn));
+    HELIUM_TRY(check_can_finish(report));
     store_progress(report);
     return false;
+  }
+
+  Status check_can_finish(const wire::SourceReport& report) {
+    if (std::exchange(copied_bytes_, report.copied_bytes) != report.copied_bytes) advanced_at_ = Clock::now();
+    // After the last file, the pageserver uploads and checks the copy. That is allowed a second for each megabyte.
+    if (Clock::now() - advanced_at_ > std::chrono::minutes(15) + std::chrono::seconds(report.copied_bytes >> 20))
+      return fail(failure("it has stopped making progress"));
+    // Nothing ingests the WAL before the last file, so the safekeepers would slow it, and the source would hold it.
+    const state::IsolationConfig& isolation = cluster_.config.isolation;
+    if (isolation.enabled && isolation.lag_limit_bytes != 0 && report.copied_bytes < report.copy_bytes &&
+        report.commit_lsn > report.start_lsn + isolation.lag_limit_bytes)
+      return fail(
+          failure("the source has written more WAL meanwhile than the operator's setting sandbox-lag-limit allows"));
+    return {};
   }
 
   Status create_in_storage(Lsn start_lsn) {
@@ -144,7 +159,8 @@ class SourceCopy {
   const TenantTimelineId id_;
   const std::string import_path_ = clients::timeline_path(id_) + "/import";
   Source source_{id_.tenant};
-  Clock::time_point progress_at_ = Clock::now();
+  Clock::time_point progress_at_ = Clock::now(), advanced_at_ = Clock::now();
+  uint64_t copied_bytes_ = 0;
 };
 
 }  // namespace

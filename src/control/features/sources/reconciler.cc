@@ -26,14 +26,26 @@ struct SourceStep {
   Source& source;  // Its tenant becomes invalid when the record is removed.
   const state::UnixMillis now = state::unix_millis();
 
+  int command_interval_ms = 0;
+
+  // The pause begins at the end of a command, and is longer after one that has hung.
+  ~SourceStep() {
+    const state::UnixMillis end = state::unix_millis();
+    if (command_interval_ms != 0 && source.tenant.is_valid())
+      observe_source(source.tenant,
+                     [&](Observation& seen) { seen.next_command_at = end + command_interval_ms + 3 * (end - now); });
+  }
+
   Status run(bool is_busy) {
     const state::TimelineConfig* const timeline = followed_timeline(cluster.config, source);
     switch (choose_action(source, timeline != nullptr, is_busy, now)) {
       case SourceAction::kWait: return {};
       case SourceAction::kRemove: return remove();
       case SourceAction::kWatchOldServer: return watch_old_server();
-      case SourceAction::kForget: return forget_source(cluster, std::exchange(source.tenant, {}));
-      case SourceAction::kStop: return remove_followers(cluster, source.tenant);
+      case SourceAction::kForget:
+        HELIUM_TRY(remove_followers(cluster, source.tenant));
+        return forget_source(cluster, std::exchange(source.tenant, {}));
+      case SourceAction::kStop: return stop();
       case SourceAction::kCopy: return copy_again();
       case SourceAction::kFollow: break;
     }
@@ -48,9 +60,9 @@ struct SourceStep {
                : Status();
   }
 
-  bool may_run_command(int interval_seconds) const {
+  bool may_run_command(int interval_seconds) {
     if (now < observe_source(source.tenant).next_command_at) return false;
-    observe_source(source.tenant, [&](Observation& seen) { seen.next_command_at = now + interval_seconds * 1000; });
+    command_interval_ms = interval_seconds * 1000;
     return true;
   }
 
@@ -94,8 +106,13 @@ struct SourceStep {
       source.order.needs_copy = true;
       source.stop_reason = reason;
     }));
+    return remove_followers(cluster, source.tenant);
+  }
+
+  Status stop() {
     HELIUM_TRY(remove_followers(cluster, source.tenant));
-    if (now < source.next_copy_at) (void)remove_from_source(cluster, source);  // The slot has no use until then.
+    if (!source.is_paused && may_run_command(300))
+      (void)remove_from_source(cluster, source);  // The slot has no use until the next copy.
     return {};
   }
 
@@ -127,12 +144,13 @@ struct SourceStep {
 
   // Moves the branch to the timeline that `plan` appends. Its present timeline becomes a backup branch.
   Status replace_timeline(const std::function<Status(control::Operation&)>& plan) {
-    HELIUM_TRY(remove_followers(cluster, source.tenant));
     HELIUM_TRY(
         engine.submit(cluster, {.tenant = source.tenant}, [&](control::Operation& operation, state::Instant) -> Status {
           const state::TimelineConfig* const found = followed_timeline(cluster.config, source);
           if (found == nullptr) return fail(kObjectNotFound, "branch not found");
           const state::TimelineConfig old = *found;
+          // A swap would take the follower along.
+          operation.steps.push_back({.kind = control::StepKind::kRemoveEndpoint, .endpoint = follower_name(old.id)});
           HELIUM_TRY(plan(operation));
           state::TenantConfig& tenant = *cluster.config.find_tenant(source.tenant);
           HELIUM_TRY(control::check_not_moving(tenant));
@@ -177,7 +195,7 @@ void reconcile_source(control::Engine& engine, state::Cluster& cluster, const Te
 }
 
 void add_source_reconciler(control::Engine& engine, prometheus::Registry& metrics) {
-  static constexpr control::TaskKind kSourceSteps{"sources"};
+  static constexpr control::TaskKind kSourceSteps{"sources"}, kEndedSourceSteps{"ended sources", 8};
   auto& lags = prometheus::BuildGauge()
                    .Name("helium_control_source_lag_seconds")
                    .Help("Time since a followed branch last had all commits of its source")
@@ -192,10 +210,12 @@ void add_source_reconciler(control::Engine& engine, prometheus::Registry& metric
         HELIUM_ASSIGN(const std::vector<Source> all, list_sources(cluster));
         std::set<prometheus::Labels> outdated = std::exchange(exported, {});
         for (const Source& each : all) {
-          engine.start_task(kSourceSteps, to_string(each.tenant), [&engine, tenant = each.tenant](state::Cluster& own) {
-            if (const control::NamedLock lock(source_lock_name(tenant), Timeout(0)); lock)
-              reconcile_source(engine, own, tenant);
-          });
+          engine.start_task(
+              each.is_removed || each.cut_over_at != 0 || each.order.needs_copy ? kEndedSourceSteps : kSourceSteps,
+              to_string(each.tenant), [&engine, tenant = each.tenant](state::Cluster& own) {
+                if (const control::NamedLock lock(source_lock_name(tenant), Timeout(0)); lock)
+                  reconcile_source(engine, own, tenant);
+              });
           if (each.is_removed || each.cut_over_at != 0) continue;
           const Observation seen = observe_source(each.tenant);
           const prometheus::Labels& labels =

@@ -33,6 +33,7 @@ Status stage_pause_of_all_sources(state::Cluster& cluster) {
   HELIUM_ASSIGN(std::vector<Source> all, list_sources(cluster));
   for (Source& each : all) {
     each.is_paused = true;
+    each.is_restored = !each.is_removed;
     stage_source(cluster, each);
   }
   return {};

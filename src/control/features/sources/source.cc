@@ -25,7 +25,7 @@ SourceAction choose_action(const Source& source, bool has_branch, bool has_open_
     const bool is_watched = source.has_run_after_cutover || now - source.cut_over_at < 7 * kDayMs;
     return has_branch && !source.is_removed && is_watched ? kWatchOldServer : kForget;
   }
-  if (source.is_removed || !has_branch) return kRemove;
+  if (source.is_removed || !has_branch) return source.is_restored ? kForget : kRemove;
   if (source.is_paused) return kStop;
   if (source.order.needs_copy) return now >= source.next_copy_at ? kCopy : kStop;
   return kFollow;

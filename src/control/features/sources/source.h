@@ -18,15 +18,18 @@ struct Source {
   state::UnixMillis next_copy_at = 0;                   // No automatic copy starts earlier.
   std::string stop_reason{};                            // Why it needs a copy.
   std::vector<wire::SourceProblem> lasting_problems{};  // They end with the next copy.
+  std::string org_id{};
   bool is_paused = false;
-  bool is_removed = false;  // The record stays until the slot is dropped, even without its project.
+  bool is_restored = false;  // The original of a restored cluster may use the slot, until the user resumes the source.
+  bool is_removed = false;   // The record stays until the slot is dropped, even without its project.
   state::UnixMillis cut_over_at = 0;
   bool has_run_after_cutover = false;
 
   bool accepts(const std::string& risk) const { return std::ranges::count(order.options.accepted_risks, risk) > 0; }
 };
 HELIUM_FIELDS(Source, tenant, branch_id, order, encrypted_url, check, checked_at, operation_id, next_copy_at,
-              stop_reason, lasting_problems, is_paused, is_removed, cut_over_at, has_run_after_cutover)
+              stop_reason, lasting_problems, org_id, is_paused, is_restored, is_removed, cut_over_at,
+              has_run_after_cutover)
 
 inline constexpr state::UnixMillis kDayMs = 24 * 3600 * 1000;
 

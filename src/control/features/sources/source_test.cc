@@ -12,6 +12,7 @@ TEST(Source, NoFollowerRunsAfterACutoverARemovalOrAPause) {
   using enum SourceAction;
   EXPECT_EQ(choose_action({}, true, false, 5), kFollow);
   EXPECT_EQ(choose_action({.is_removed = true}, true, true, 5), kWait);
+  EXPECT_EQ(choose_action({.is_paused = true, .is_restored = true}, false, false, 5), kForget);
   EXPECT_EQ(choose_action({.is_paused = true}, false, false, 5), kRemove);
   EXPECT_EQ(choose_action({.order = {.needs_copy = true}, .is_paused = true}, true, false, 5), kStop);
   EXPECT_EQ(choose_action({.order = {.needs_copy = true}, .next_copy_at = 6}, true, false, 5), kStop);
