@@ -89,6 +89,10 @@ Status create_branch(const ProjectClient& project, const BranchArguments& argume
   if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
   if (arguments.copy.is_set()) return create_branch_copy(project, request, arguments.copy);
   HELIUM_ASSIGN(const json response, project.api.change("POST", project.path + "/branches", request));
+  if (const std::string time = field_time(response.at("branch"), "parent_timestamp");
+      parent.value("has_source", false) && !api_options().as_json)
+    print_progress("The branch has the source's data as of {}.",
+                   time.empty() ? "LSN " + field_text(response.at("branch"), "parent_lsn") : time);
   if (response.contains("reserved_ids")) print_reserved_ids(response["reserved_ids"]);
   return print_creation(response, "branch");
 }

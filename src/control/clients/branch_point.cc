@@ -28,7 +28,7 @@ std::map<TimelineId, state::UnixMillis> source_times GUARDED_BY(source_times_mut
 bool wait_for_source_time(const TimelineId& timeline, Timestamp time) {
   const state::UnixMillis wanted = time.time_since_epoch() / std::chrono::milliseconds(1);
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
-    if (const MutexLock lock(source_times_mutex); source_times[timeline] > wanted) return true;
+    if (source_time(timeline) > wanted) return true;
     if (state::unix_millis() - wanted > 10'000) return false;
   }
 }
@@ -83,6 +83,11 @@ Result<BranchPoint> point_at(const state::ClusterConfig& config, const TenantId&
 }
 
 }  // namespace
+
+state::UnixMillis source_time(const TimelineId& timeline) {
+  const MutexLock lock(source_times_mutex);
+  return source_times[timeline];
+}
 
 void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until) {
   const MutexLock lock(source_times_mutex);

@@ -84,7 +84,9 @@ Status add_timeline(state::TenantConfig& tenant, Operation& operation, const Bra
   operation.shares.insert(ancestor->branch.id);
   state::TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor->new_child(spec.id, spec.creation));
   timeline.branch_name = timeline.branch.id = state::readable_id(prefix, to_string(timeline.id));
-  if (spec.creation.exact) timeline.forked_at = operation.created_at;  // Only the end of a branch is an exact point.
+  // Only the end of a branch is an exact point. That of a followed branch may be long ago.
+  if (spec.creation.exact && !tenant.find_timeline(spec.ancestor)->branch.has_source)
+    timeline.forked_at = operation.created_at;
   lock_branch(operation, "create_branch", timeline);
   operation.steps.push_back({StepKind::kCreateTimeline, timeline.id});
   return {};

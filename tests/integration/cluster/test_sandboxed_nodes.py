@@ -140,7 +140,7 @@ def test_isolation_can_be_turned_on_later_for_all_nodes(cgroup, network):
 
 
 @pytest.mark.long
-def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster, outside, servers):  # noqa: F811
+def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster, network, outside, servers):  # noqa: F811
     source = servers.primary(listen_addresses="0.0.0.0")
     source.pgbench_init()
 
@@ -150,6 +150,8 @@ def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster
     for host in (f"{OUTSIDE['private']}:{source.pg_port}", f"rebind.example:{source.pg_port}", f"{cluster.host.address}:5454"):
         assert "Is the server running on that host" in check(host)[1]["message"]
     main = Followed.add(cluster.api, source.url().replace("127.0.0.1", "public.example"))
+    cluster.add_host("b").run("sh", "-ec", f"""ip route add default via {network.address}
+        echo nameserver {network.address} >/tmp/resolv.conf; mount --bind /tmp/resolv.conf /etc/resolv.conf""")
     cluster.join("b", "compute")
     cluster.wait_until_healthy()
     [follower] = cluster.host.disk.glob(".helium/endpoints/follower-*")

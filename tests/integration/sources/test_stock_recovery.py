@@ -7,6 +7,7 @@ import concurrent.futures
 import os
 import pathlib
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -44,7 +45,7 @@ def run_regression_suite(source, work):
     count, differing = suites.Suite("regression", tree / "src/test/regress", "parallel_schedule", options=["--max-connections=4"]).run(
         server, work, tree.glob("*.so"))
     print(f"PostgreSQL {source.version}: {count} regression tests ran, and {len(differing)} of them had other output")
-    assert count > 200
+    assert count > 200 and re.findall("Failed process was running.*", source.log.read_text(errors="replace")) == []
 
 
 def recover(oracle, lsn):

@@ -208,12 +208,13 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   }
   const state::ClusterConfig& config = call.cluster.config;
   const TenantId tenant = call.project().id;
+  const state::UnixMillis source_time = ancestor.branch.has_source && !lsn ? clients::source_time(ancestor.id) : 0;
   const Result<clients::BranchPoint> point = clients::choose_branch_point(config, tenant, ancestor, moment);
   if (!point) throw control::branch_point_error(config, tenant, point.error());
   return {{random_id<TimelineId>(), point->ancestor_id, {std::nullopt, point->lsn, point->exact}},
           std::move(stored),
           std::move(catalog),
-          time.time()};
+          time.time(source_time)};
 }
 
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,

@@ -111,7 +111,8 @@ Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const Cl
     other.autostart = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
   }
-  endpoint.autostart = !state::is_rehearsal_id(endpoint.branch_id);  // Only its own job has a use for a rehearsal.
+  // Only its own job starts a rehearsal, and only its source's reconciler starts a follower.
+  endpoint.autostart = !state::is_rehearsal_id(endpoint.branch_id) && !endpoint.is_follower();
   return store_endpoint(cluster, endpoint, storage);
 }
 
