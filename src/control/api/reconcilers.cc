@@ -16,6 +16,7 @@
 #include "control/api/monitoring/sampler.h"
 #include "control/findings/publisher.h"
 #include "control/core/endpoints/adopted_copies.h"
+#include "control/features/sources/reconciler.h"
 
 namespace helium::api {
 namespace {

@@ -187,14 +187,14 @@ def test_no_job_runs_although_the_adoption_is_killed(own_api, servers):
 def test_a_cutover_keeps_passwords_and_its_past_is_still_adopted(own_api, servers):
     server = production(servers)
     main = Followed.add(own_api, server.url())
-    server.sql("BEGIN; INSERT INTO item (name) VALUES ('prepared'); PREPARE TRANSACTION 'open'")
+    server.sql("BEGIN; INSERT INTO item (name) VALUES ('prepared'); SET ROLE app; PREPARE TRANSACTION 'open'")
     before = catch_up(server)
     server.stop()
     wait_until(lambda: own_api.send("POST", main.project + "/source/cutover", {})[0] < 300, 120, "the cutover")
     path = f"{main.project}/connection_uri?role_name=postgres&database_name=postgres"
     wait_until(lambda: own_api("GET", main.path + "/endpoints")["endpoints"], 120, "the endpoint")
     main.uri = own_api("GET", path)["uri"] + "&password=production"
-    main.sql("COMMIT PREPARED 'open'")
+    main.sql("COMMIT PREPARED 'open'", user="app")
     assert main.sql("SELECT count(*) FROM item", user="app") == 3
     main.sql("ALTER TABLE item ADD note text")
     with pytest.raises(psycopg.Error, match="could not establish connection"):
@@ -203,3 +203,17 @@ def test_a_cutover_keeps_passwords_and_its_past_is_still_adopted(own_api, server
     assert_adopted(main.child(parent_lsn=before))
     with psycopg.connect(own_api("GET", f"{path}&lsn={before}")["uri"], password="production") as past:
         assert len(past.execute("TABLE item").fetchall()) == 2
+
+
+@pytest.mark.long
+def test_a_branch_whose_adoption_fails_admits_nobody(own_api, servers):
+    server = production(servers)
+    server.sql("""CREATE FUNCTION changes(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS
+                    $$BEGIN RETURN coalesce(to_regrole('cloud_admin')::text, $1); END$$;
+                  CREATE UNIQUE INDEX broken ON item (changes(name))""")
+    main = Followed.add(own_api, server.url(), accepted_risks=["collation_version"])
+    main.cluster.helium("timeline", "branch", "--tenant-id", main.project_id, "--branch-name", "dev")
+    main.cluster.expect_log("could not adopt")
+    for _ in range(2):
+        result = main.cluster.run("psql", "--tenant-id", main.project_id, "dev", "-c", "SELECT", check=False)
+        assert result.returncode != 0 and 'could not create unique index "broken"' in result.stderr

@@ -7,6 +7,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.control_plane import Branch
+from harness.sandboxes import cluster_of_superusers, isolation_options
 from harness.sources import Followed, own_api, servers  # noqa: F401
 from test_adoption import assert_adopted, catch_up, production
 from test_diff_api import counts, helium, now, run_diff
@@ -40,7 +41,7 @@ def test_sessions_and_diffs_share_a_copy_of_each_state(own_api, servers):
         with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
             past.execute("DELETE FROM item")
         diff = run_diff(main, to={"branch_id": main.id, "lsn": after}, **{"from": {"branch_id": main.id, "lsn": before}})
-        assert (counts(diff), diff["schema_change_count"]) == ({"item": (1, 1, 0)}, 0)
+        assert (counts(diff), diff["schema_changes"]) == ({"public.item": (1, 1, 0)}, [])
         assert timeline_count(main) <= 3
     assert [each["id"] for each in own_api("GET", main.project + "/branches")["branches"]] == [main.id]
 
@@ -65,7 +66,7 @@ def test_history_tools_and_children(own_api, servers):
     child, sibling = main.child(name="child"), main.child(name="sibling")
     child.sql("DELETE FROM item WHERE id = 7")
     diff = run_diff(child)
-    assert (counts(diff), diff["schema_change_count"]) == ({"item": (0, 0, 1)}, 0)
+    assert (counts(diff), diff["schema_changes"]) == ({"public.item": (0, 0, 1)}, [])
     assert "follows a source" in own_api.expect_error(422, "POST", main.project + "/merge_requests", {"source_branch_id": child.id})
     helium(main, "merge", "child", "--into", "sibling", "--yes")
     assert sibling.sql("SELECT count(*) FROM item") == 2
@@ -90,3 +91,17 @@ def test_masks_drills_and_exports(own_api, servers):
     main.cluster.helium("timeline", "export", "--tenant-id", main.project_id, "--branch-name", "main", "--to", str(server.data))
     with server.trust():
         assert server.value("SELECT count(name) FROM item") == 2
+
+
+@pytest.mark.long
+def test_copies_have_no_superusers_where_owners_are_superusers(servers):
+    isolation_options("")  # Skips the test if sandboxes cannot run here.
+    server = production(servers)
+    with cluster_of_superusers(is_isolated=False) as cluster:
+        main = Followed.add(cluster.api, server.url())
+        assert_adopted(main.child())
+        cluster.api("DELETE", main.project + "/source")  # A sandbox cannot reach a server on loopback.
+        cluster.helium("cluster", "isolate", "--yes")
+        assert_adopted(main.child())
+        main.uri = helium(main, "branch", "connection-string").stdout.strip()
+        assert_adopted(main)
