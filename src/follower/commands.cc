@@ -11,6 +11,7 @@
 #include "compute/agent/sandbox/network.h"
 #include "follower/base/inspection.h"
 #include "follower/physical/preflight.h"
+#include "common/base/text/json.h"
 
 namespace helium::follower {
 namespace {
@@ -49,7 +50,7 @@ Result<json> run_here(const std::string& command) {
   ::setrlimit(RLIMIT_DATA, &memory);
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) HELIUM_TRY(drop_privileges(*user));
-  const auto order = json::parse(std::cin).get<wire::SourceOrder>();
+  const auto order = parse_json(std::string(std::istreambuf_iterator<char>(std::cin), {})).get<wire::SourceOrder>();
   return command == "check" ? check_source(order) : remove_from_source(order);
 }
 

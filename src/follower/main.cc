@@ -16,6 +16,7 @@
 #include "follower/commands.h"
 #include "follower/physical/physical_follower.h"
 #include "common/wire/proxy_link.h"
+#include "common/base/text/json.h"
 
 namespace helium::follower {
 namespace {
@@ -25,7 +26,7 @@ using namespace std::chrono_literals;
 void add_routes(http::Server& server, Exchange& exchange, WalSink& sink) {
   server.set_status([] { return R"({"status":"running"})"; });
   server.route("POST", wire::kSourceOrderPath, [&](const http::Request& request) {
-    const nlohmann::json report = exchange.put_order(nlohmann::json::parse(request.body).get<wire::SourceOrder>());
+    const nlohmann::json report = exchange.put_order(parse_json(request.body).get<wire::SourceOrder>());
     return http::Response{200, report.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
   });
   server.route("PUT", "/v1/pageserver", [&](const http::Request& request) {

@@ -34,6 +34,10 @@ SELECT id, blocks, message, fix FROM (VALUES
   pg_is_in_recovery()),
 ('cutover_superusers', false, (SELECT 'After a cutover, these roles are no longer superusers: ' || string_agg(rolname, ', ') || '.'
   FROM pg_roles WHERE rolsuper AND rolcanlogin), '', true),
+('cutover_prepared', false, 'Finish the prepared transactions before a cutover. Their locks can delay or prevent the first start.',
+  'SELECT gid, database FROM pg_prepared_xacts;', EXISTS (SELECT FROM pg_prepared_xacts)),
+('cutover_subscriptions', false, 'If a failover has ever moved the branch back, a cutover disables the subscriptions and forgets their progress.', '',
+  EXISTS (SELECT subname FROM pg_subscription)),
 ('cutover_slots', false, (SELECT 'These logical slots do not exist after a cutover: ' || string_agg(slot_name, ', ') || '.'
   FROM pg_replication_slots WHERE slot_type = 'logical'), '', true)
 ) problem (id, blocks, message, fix, applies) WHERE applies AND message IS NOT NULL)sql";

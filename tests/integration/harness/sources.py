@@ -12,6 +12,8 @@ from harness.control_plane import Branch, ControlPlaneCluster
 from harness.stock_server import StockServer
 
 SOURCE_PASSWORD = "password-of-the-follower"
+# A branch renames the first superuser, and a column of the type aclitem or regrole shows that name.
+DIGEST = "hashtextextended(replace((r.*)::text, 'cloud_admin', 'postgres'), 0)"
 
 
 class Production(StockServer):
@@ -150,7 +152,7 @@ def contents(connect):
             for name, in session.execute("SELECT oid::regclass::text FROM pg_class WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' "
                                          "AND (oid >= 16384 OR relname = 'pg_largeobject')").fetchall():
                 try:
-                    found[database, name] = session.execute(f"SELECT count(*), sum(hashtextextended((r.*)::text, 0)) FROM ONLY {name} r").fetchone()
+                    found[database, name] = session.execute(f"SELECT count(*), sum({DIGEST}) FROM ONLY {name} r").fetchone()
                 except psycopg.errors.UndefinedFile:  # The type's library belongs to a test suite.
                     found[database, name] = session.execute(f"SELECT count(*) FROM ONLY {name}").fetchone()
     return found

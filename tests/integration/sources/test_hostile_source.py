@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from harness.control_plane import Api
 from harness.sources import Followed
 
 pytestmark = pytest.mark.long
@@ -46,6 +47,9 @@ def with_member_name(name):
 
 def test_hostile_tars_and_wal_fail_only_their_source(own_api, servers):
     source = servers.primary()
+    organization = own_api("GET", "/users/me/organizations")["organizations"][0]["id"]
+    tenant = Api(own_api.cluster, own_api("POST", f"/organizations/{organization}/api_keys", {"key_name": "tenant"})["key"])
+    assert "needs_operator" in tenant.send("POST", "/sources", {"source": {"url": source.url()}, "project": {}})[1]["message"]
     neighbour = Followed.add(own_api, source.url())
     for name in (b"base/../../../../escaped", b"/tmp/escaped", b"base", b"base/1/1259"):
         with changing_proxy(source, with_member_name(name)) as url:

@@ -39,7 +39,7 @@ def change_files(source, stop):
 
 
 def run_regression_suite(source, work):
-    tree, home = pathlib.Path(os.environ["HELIUM_PG_SOURCES"]) / str(source.version), PG_DISTRIB_DIR / f"v{source.version}"
+    tree, home = pathlib.Path(os.environ["HELIUM_PG_SOURCES"]) / str(source.version), PG_DISTRIB_DIR / f"v{max(source.version, 15)}"
     drivers = next((home / "bin" / "postgres").resolve().parent.parent.glob("lib/**/pgxs/src/test"))
     server = suites.Server(suites.Installation(home / "bin", drivers), source.pg_port, "postgres")
     count, differing = suites.Suite("regression", tree / "src/test/regress", "parallel_schedule", options=["--max-connections=4"]).run(

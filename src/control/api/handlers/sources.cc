@@ -53,7 +53,15 @@ wire::SourceCheck examine_source(Call& call, const wire::SourceOrder& order) {
       std::chrono::seconds(2));
   if (!lock)
     reject_request(kTooManyRequests, "another check of a source is running", "Try again when it has finished.");
-  return or_throw(sources::check_source(call.cluster, order));
+  wire::SourceCheck check = or_throw(sources::check_source(call.cluster, order));
+  // Whoever controls the catalogs can run programs on a branch.
+  if (check.mode == wire::SourceMode::kPhysical && !call.cluster.config.isolation.enabled &&
+      (order.slot.empty() || call.body["source"]["url"]) && !is_operator(call.key, call.caller))
+    check.problems.insert(
+        check.problems.begin(),
+        {"needs_operator", wire::ProblemLevel::kBlocker,
+         "This cluster does not isolate tenants, so only its operator can choose a source for the physical mode."});
+  return check;
 }
 
 void reject_unless_followable(const wire::SourceCheck& check, const wire::SourceOptions& options) {

@@ -248,6 +248,10 @@ Result<Lsn> stop_at_shutdown(state::Cluster& cluster, Source& source, bool is_fo
     if (source.is_paused || source.order.needs_copy) return fail(unproved);
     HELIUM_ASSIGN(report, exchange_with_follower(cluster, source, timeline.id));
     if (!source.lasting_problems.empty()) return fail(kNotAllowed, source.lasting_problems[0].message);
+    if (source.accepts("collation_version") &&
+        std::ranges::count(source.check.problems, "cutover_prepared", &wire::SourceProblem::id) > 0)
+      return fail(kNotAllowed, "prepared transactions would keep the cutover from rebuilding the indexes",
+                  "Finish them on the source, and rehearse again.");
     if (!report.is_shut_down) return fail(unproved);
   }
   HELIUM_TRY(remove_followers(cluster, source.tenant));

@@ -4,6 +4,7 @@
 #include "common/io/durable_file.h"
 #include "common/wire/source/import_batch.h"
 #include "control/features/sources/status.h"
+#include "common/base/text/json.h"
 
 namespace helium::sources {
 namespace {
@@ -45,7 +46,7 @@ TEST(Source, OtherCollationVersionsAndMissingExtensionsAreRisks) {
 
 TEST(Source, MessagesMatchTheGoldenFiles) {
   const std::filesystem::path dir = source_path("tests/compat");
-  const auto golden = nlohmann::json::parse(read_text_file(dir / "source_order_v1.json").value());
+  const auto golden = parse_json(read_text_file(dir / "source_order_v1.json").value());
   const nlohmann::json encoded = golden.get<wire::SourceOrder>();
   nlohmann::json merged = encoded;
   merged.merge_patch(golden);
