@@ -661,6 +661,7 @@ paths:
                   type: array
                   items: {$ref: '#/components/schemas/NewEndpoint'}
                   description: Up to 10 endpoints to create on the new branch.
+                refresh: {$ref: '#/components/schemas/Refresh'}
               required: [kind]
       responses:
         '201':
@@ -714,6 +715,67 @@ paths:
                 type: object
                 properties:
                   copy: {$ref: '#/components/schemas/BranchCopy'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/refresh:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Masking]
+      summary: Refresh an anonymized branch
+      description: >-
+        Responds at once. The branch must have been created with `refresh`, and you must be allowed to read the rows of
+        its origin. It serves its old data until the new copy is complete, and also after a failure.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                allow_unmasking:
+                  type: boolean
+                  default: false
+                  description: Whether a column that the last copy has masked or left out may be copied unchanged.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copy: {$ref: '#/components/schemas/BranchCopy'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Masking]
+      summary: Change the schedule of an anonymized branch
+      description: >-
+        You must be allowed to read the rows of the branch's origin, unless you end the schedule. Scheduled refreshes
+        fail when the user or the key that set the schedule loses that right.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                schedule:
+                  type: array
+                  items: {$ref: '#/components/schemas/ScheduleItem'}
+                  description: When the branch refreshes. With an empty list, it refreshes only on request.
+                max_age_seconds:
+                  type: integer
+                  description: The branches on a generation are deleted this long after a refresh has replaced it. 0 means never.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copy: {$ref: '#/components/schemas/BranchCopy'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/branch_anonymized:
@@ -4243,6 +4305,34 @@ components:
           description: Where the rule comes from. A generated column needs no rule.
         references: {type: string, description: The column from which this one can inherit through a foreign key.}
         needs_rule: {type: boolean, description: Whether the column makes an anonymized copy fail.}
+    Refresh:
+      type: object
+      description: Makes an anonymized branch refresh from its origin, which is the branch that it was copied from.
+      properties:
+        schedule:
+          type: array
+          items: {$ref: '#/components/schemas/ScheduleItem'}
+          description: When the branch refreshes. With an empty list, it refreshes only on request.
+        max_age_seconds:
+          type: integer
+          description: The branches on a generation are deleted this long after a refresh has replaced it. 0 means never.
+        writable:
+          type: boolean
+          default: false
+          description: If false, new endpoints get `default_transaction_read_only`, because a refresh discards writes.
+        stable_pseudonyms: {type: boolean, default: false, description: Whether all generations use one stored hash key.}
+        generations:
+          type: array
+          description: The copies that are still stored, oldest first. Only responses have this field.
+          items:
+            type: object
+            properties:
+              number: {type: integer, description: The first copy has the number 1.}
+              created_at: {type: string, format: date-time, description: The time at which its copy began.}
+              current: {type: boolean, description: Whether the anonymized branch itself uses it.}
+              weaker_rules: {type: boolean, description: Whether it has values that later rules mask.}
+              expires_at: {type: string, format: date-time, description: The time at which its branches are deleted.}
+              branch_names: {type: array, items: {type: string}, description: The branches and snapshots that use it.}
     BranchCopy:
       type: object
       properties:
@@ -4254,6 +4344,7 @@ components:
         source_branch_id: {type: string, description: The source.}
         source_branch_name: {type: string, description: The name that the source had.}
         operation_id: {type: string, description: The operation of the latest run.}
+        refresh: {$ref: '#/components/schemas/Refresh'}
         status:
           type: string
           enum: [running, finished, failed, canceled, initialized]
@@ -4278,6 +4369,7 @@ components:
               type: array
               description: The columns that were masked.
               items: {type: object, properties: {column: {type: string}, kind: {type: string}}}
+            emptied_tables: {type: array, items: {type: string}, description: The tables that have the rule `empty`.}
             kept_without_rule:
               type: array
               items: {type: string}
@@ -4804,7 +4896,7 @@ components:
         frequency:
           type: string
           enum: [hourly, daily, weekly, monthly, yearly]
-          description: How often a snapshot is taken.
+          description: How often a snapshot is taken, or a branch is refreshed.
         hour: {type: integer, minimum: 0, maximum: 23, default: 0, description: The hour in UTC.}
         day:
           type: integer

@@ -236,9 +236,10 @@ void add_branch_commands(CommandLine& line) {
   add_command(group, "list", "List the branches of a project.", [](const ProjectClient& project) {
     return list_branches(project, arguments.is_deleted);
   }).flag("--deleted", arguments.is_deleted, "List the deleted branches that you can still recover.");
-  add_command(group, "create", "Create a branch with an endpoint, and print its connection string.",
-              [](const ProjectClient& project) { return create_branch(project, arguments); })
-      .nonempty("name", arguments.name, "Name of the new branch.", kRequired)
+  const Command create =
+      add_command(group, "create", "Create a branch with an endpoint, and print its connection string.",
+                  [](const ProjectClient& project) { return create_branch(project, arguments); });
+  create.nonempty("name", arguments.name, "Name of the new branch.", kRequired)
       .nonempty("--from", arguments.source, "Name or ID of the parent branch. Default: the default branch.")
       .point_in_time(arguments.moment)
       .nonempty("--expires", arguments.expiry, "Time at which the branch is deleted, for example 'in 2 days'.")
@@ -258,6 +259,13 @@ void add_branch_commands(CommandLine& line) {
       .needs("--anonymized")
       .nonempty("--to-project", arguments.copy.to_project,
                 "Create the schema-only or anonymized branch in this project.");
+  arguments.copy.refresh.add_to(create, "--refresh");
+  create.get()->get_option("--refresh")->needs("--anonymized");
+  create.flag("--writable", arguments.copy.is_writable, "Allow writes, although each refresh discards them.")
+      .needs("--refresh")
+      .flag("--stable-pseudonyms", arguments.copy.has_stable_pseudonyms,
+            "Store the hash key, so that a value gets the same pseudonym in each refresh.")
+      .needs("--refresh");
   add("get", "Show a branch with its size and endpoints.", show_branch);
   add_branch_connect_commands(group);
   add("rename", "Rename a branch.", rename_named_branch)

@@ -6,14 +6,16 @@
 #include "common/base/output.h"
 #include "common/base/text/json.h"
 #include "common/io/durable_file.h"
+#include "common/base/quantity.h"
 
 namespace helium::cli {
 namespace {
 
 struct MaskingArguments {
-  std::string branch, column, kind, file, join_group;
-  std::optional<std::string> value;
-  bool only_missing = false;
+  std::string branch, column, file, join_group;
+  std::vector<std::string> rule_words;
+  RefreshOptions refresh;
+  bool only_missing = false, allows_unmasking = false;
 };
 
 // Returns the four fields that name the column of a rule or of a listed column.
@@ -128,26 +130,44 @@ std::string explain_unfit_rule(const std::string& kind, const json& column) {
   return fmt::format("the rule '{}' does not fit {}, because {}", kind, column_label(column), reason);
 }
 
-Status set_masking_rule(const BranchRules& branch, const MaskingArguments& arguments) {
-  if (arguments.value.has_value() != (arguments.kind == "constant" || arguments.kind == "expression"))
+// Returns the rule for the words COLUMN KIND [VALUE].
+Result<json> make_masking_rule(const json& columns, const std::vector<std::string>& words) {
+  if (words.size() < 2 || words.size() > 3)
+    return fail(ErrorCode::kInvalid, "a rule has the form COLUMN KIND [VALUE], or COLUMN=KIND");
+  const std::string &name = words[0], &kind = words[1];
+  if ((words.size() == 3) != (kind == "constant" || kind == "expression"))
     return fail(ErrorCode::kInvalid, "the kinds constant and expression need a value, and the others take none");
-  HELIUM_ASSIGN(const json listing, branch.columns());
-  HELIUM_ASSIGN(const json column, arguments.column.ends_with(".*")
-                                       ? pick_column(whole_tables(listing.at("columns")), arguments.column, "table")
-                                       : pick_column(listing.at("columns"), arguments.column, "column"));
+  HELIUM_ASSIGN(const json column, name.ends_with(".*") ? pick_column(whole_tables(columns), name, "table")
+                                                        : pick_column(columns, name, "column"));
   const auto kinds = column.at("kinds").get<std::vector<std::string>>();
-  if (std::ranges::count(kinds, arguments.kind) == 0) {
-    return fail(ErrorCode::kInvalid, explain_unfit_rule(arguments.kind, column),
+  if (std::ranges::count(kinds, kind) == 0) {
+    return fail(ErrorCode::kInvalid, explain_unfit_rule(kind, column),
                 fmt::format("Use one of: {}.", fmt::join(kinds, ", ")));
   }
   json rule = column_fields(column);
-  rule["kind"] = arguments.kind;
-  if (arguments.value) rule[arguments.kind == "constant" ? "masking_value" : "masking_function"] = *arguments.value;
-  if (!arguments.join_group.empty()) rule["join_group"] = arguments.join_group;
-  HELIUM_ASSIGN(const json stored, branch.load());
-  json rules = without_rule_for(stored, column);
-  rules.push_back(rule);
-  return branch.store(rules, fmt::format("{} has the rule '{}'.", column_label(column), arguments.kind));
+  rule["kind"] = kind;
+  if (words.size() == 3) rule[kind == "constant" ? "masking_value" : "masking_function"] = words[2];
+  return rule;
+}
+
+Status set_masking_rules(const BranchRules& branch, const MaskingArguments& arguments) {
+  std::vector<std::vector<std::string>> requested;
+  for (const std::string& word : arguments.rule_words) {
+    if (const size_t equals = word.rfind('='); equals != word.npos)
+      requested.push_back({word.substr(0, equals), word.substr(equals + 1)});
+  }
+  if (requested.size() != arguments.rule_words.size()) requested = {arguments.rule_words};
+  HELIUM_ASSIGN(const json listing, branch.columns());
+  HELIUM_ASSIGN(json rules, branch.load());
+  std::string message;
+  for (const std::vector<std::string>& words : requested) {
+    HELIUM_ASSIGN(json rule, make_masking_rule(listing.at("columns"), words));
+    if (!arguments.join_group.empty()) rule["join_group"] = arguments.join_group;
+    rules = without_rule_for(rules, rule);
+    rules.push_back(rule);
+    message += fmt::format("\n{} has the rule '{}'.", column_label(rule), words[1]);
+  }
+  return branch.store(rules, message.substr(1));
 }
 
 Status unset_masking_rule(const BranchRules& branch, const MaskingArguments& arguments) {
@@ -190,6 +210,42 @@ Result<std::string> find_copy_path(const ProjectClient& project, const std::stri
   return fail(ErrorCode::kNotFound, fmt::format("the project has no schema-only or anonymized branch '{}'", name));
 }
 
+std::string describe_refresh_schedule(const json& refresh) {
+  std::string text;
+  for (const json& item : refresh.at("schedule")) {
+    text += ", " + field_text(item, "frequency");
+    if (item.contains("hour")) text += fmt::format(" at {:02}:00 UTC", item.value("hour", 0));
+  }
+  return text.empty() ? "only on request" : text.substr(2);
+}
+
+std::string describe_generation(const json& generation) {
+  const auto names = generation.at("branch_names").get<std::vector<std::string>>();
+  std::string text = fmt::format("{} from {}", field_text(generation, "number"), field_time(generation, "created_at"));
+  if (generation.at("weaker_rules") == true) text += ", made with weaker rules";
+  if (generation.contains("expires_at")) text += ", expires " + field_time(generation, "expires_at");
+  return text +
+         (names.empty() ? ", used only by deleted branches" : fmt::format(", used by {}", fmt::join(names, ", ")));
+}
+
+Status refresh_branch_copy(const ProjectClient& project, const MaskingArguments& arguments) {
+  HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
+  HELIUM_TRY(project.api.change("POST", project.path_of(branch) + "/refresh",
+                                {{"allow_unmasking", arguments.allows_unmasking}}));
+  HELIUM_ASSIGN(const json response, project.api.get(project.path + "/branch_copies/" + field_text(branch, "id")));
+  return print_result(response.at("copy"),
+                      fmt::format("Refreshed branch '{}'. 'helium branch reset CHILD' gives a child the new data.",
+                                  field_text(branch, "name")));
+}
+
+Status schedule_branch_copy(const ProjectClient& project, const MaskingArguments& arguments) {
+  HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
+  HELIUM_ASSIGN(const json body, arguments.refresh.request());
+  HELIUM_ASSIGN(const json response, project.api.change("PATCH", project.path_of(branch) + "/refresh", body));
+  return print_result(response.at("copy"), fmt::format("Branch '{}' refreshes {}.", field_text(branch, "name"),
+                                                       describe_refresh_schedule(response.at("copy").at("refresh"))));
+}
+
 Status show_copy(const ProjectClient& project, const std::string& name) {
   HELIUM_ASSIGN(const std::string path, find_copy_path(project, name));
   HELIUM_ASSIGN(const json response, project.api.get(path));
@@ -202,6 +258,11 @@ Status show_copy(const ProjectClient& project, const std::string& name) {
       {"Progress", field_text(copy.value("progress", json::object()), "message")},
       {"Error", field_text(copy.value("error", json::object()), "message")},
       {"Rows", field_text(report, "rows")}};
+  if (copy.contains("refresh")) {
+    fields.emplace_back("Refresh", describe_refresh_schedule(copy["refresh"]));
+    for (const json& each : copy["refresh"].at("generations"))
+      fields.emplace_back("Generation", describe_generation(each));
+  }
   for (const json& each : report.value("masked_columns", json::array()))
     fields.emplace_back("Masked", fmt::format("{} ({})", field_text(each, "column"), field_text(each, "kind")));
   for (const json& each : report.value("warnings", json::array())) fields.emplace_back("Note", each.get<std::string>());
@@ -218,6 +279,30 @@ Status cancel_branch_copy(const ProjectClient& project, const std::string& name)
 
 }  // namespace
 
+void RefreshOptions::add_to(const Command& command, const std::string& frequency_option, int traits) {
+  command
+      .option(
+          frequency_option, frequency,
+          "How often the anonymized branch is copied again. With 'manual', only 'helium masking refresh' does that.",
+          traits)
+      .check(CLI::IsMember({"manual", "hourly", "daily", "weekly", "monthly"}))
+      .option("--hour", hour, "Hour of the refresh in UTC. Default: 0.")
+      .needs(frequency_option)
+      .nonempty(
+          "--max-age", max_age,
+          "Delete the child branches that are not reset this long after a refresh, for example 14d. 0 means never.")
+      .needs(frequency_option);
+}
+
+Result<json> RefreshOptions::request() const {
+  json fields{{"schedule", json::array()}};
+  if (frequency != "manual") fields["schedule"].push_back({{"frequency", frequency}, {"hour", hour}});
+  if (!max_age.empty()) {
+    HELIUM_ASSIGN(fields["max_age_seconds"], parse_duration(max_age));
+  }
+  return fields;
+}
+
 Status create_branch_copy(const ProjectClient& project, const json& request, const CopyOptions& options) {
   if (!options.is_schema_only && !options.is_anonymized)
     return fail(ErrorCode::kInvalid, "--to-project needs --schema-only or --anonymized");
@@ -231,6 +316,10 @@ Status create_branch_copy(const ProjectClient& project, const json& request, con
   }
   if (!options.rules_file.empty()) {
     HELIUM_ASSIGN(body["masking_rules"], read_rules_file(options.rules_file));
+  }
+  if (!options.refresh.frequency.empty()) {
+    HELIUM_ASSIGN(body["refresh"], options.refresh.request());
+    body["refresh"].update({{"writable", options.is_writable}, {"stable_pseudonyms", options.has_stable_pseudonyms}});
   }
   std::string path = project.path;
   if (!options.to_project.empty()) {
@@ -264,14 +353,15 @@ void add_masking_commands(CommandLine& line) {
 
   add("columns", "List the columns of all databases with their masking rules.", show_masking_columns)
       .flag("--missing", arguments.only_missing, "List only the columns that need a rule.");
-  const Command set = add("set", "Set the masking rule of a column or a table.", set_masking_rule);
-  set.nonempty("column", arguments.column, column_help, kRequired)
-      .option("kind", arguments.kind,
-              "keep, null, constant, expression, email, name, number or uuid. For a table, keep or empty.", kRequired)
+  add("set", "Set the masking rules of columns or tables.", set_masking_rules)
+      .option(
+          "rule", arguments.rule_words,
+          "COLUMN KIND [VALUE], or COLUMN=KIND for each of several columns. COLUMN is [[DATABASE.]SCHEMA.]TABLE.COLUMN. "
+          "KIND is keep, null, constant, expression, email, name, number or uuid. TABLE.* is a whole table, with the kind "
+          "keep or empty. VALUE is the constant, or the SQL expression.",
+          kRequired)
       .nonempty("--join-group", arguments.join_group,
                 "Name of a group of columns that must join although no foreign key connects them.");
-  set.get()->add_option_function<std::string>(
-      "value", [](const std::string& value) { arguments.value = value; }, "The constant, or the SQL expression.");
   add("unset", "Remove the masking rule of a column or a table.", unset_masking_rule)
       .nonempty("column", arguments.column, column_help, kRequired);
   add("keep-remaining", "Give the rule 'keep' to each column that needs a rule.", keep_remaining_columns);
@@ -285,7 +375,20 @@ void add_masking_commands(CommandLine& line) {
     }).nonempty("branch", arguments.branch, "Name or ID of the schema-only or anonymized branch.", kRequired);
   };
   add_for_copy("status", "Show the progress or the report of a schema-only or anonymized branch.", show_copy);
-  add_for_copy("cancel", "Stop the creation of a schema-only or anonymized branch.", cancel_branch_copy);
+  add_for_copy("cancel", "Stop the creation or the refresh of a schema-only or anonymized branch.", cancel_branch_copy);
+
+  const auto add_for_refresh = [&](const char* name, const char* description, auto action) {
+    return add_command(group, name, description,
+                       [action](const ProjectClient& project) { return action(project, arguments); })
+        .nonempty("branch", arguments.branch, "Name or ID of a branch that was created with --refresh.", kRequired);
+  };
+  add_for_refresh("refresh", "Replace the data of an anonymized branch with a new copy of its origin.",
+                  refresh_branch_copy)
+      .flag("--allow-unmasking", arguments.allows_unmasking,
+            "Go on although a column that was masked is now copied unchanged.");
+  arguments.refresh.add_to(
+      add_for_refresh("schedule", "Set when an anonymized branch refreshes.", schedule_branch_copy), "frequency",
+      kRequired);
 }
 
 }  // namespace helium::cli

@@ -46,10 +46,22 @@ Status print_creation(const json& response, const std::string& kind);
 // next word is not the name of a context, project, branch, role, database or setting. Ignores errors.
 bool complete_api_names(const CLI::App& command, const std::vector<std::string>& words);
 
+// When an anonymized branch refreshes, and how long its replaced generations may be used.
+struct RefreshOptions {
+  std::string frequency, max_age;
+  int hour = 0;
+
+  // `frequency_option` names the option or argument for the frequency. The object must outlive the command.
+  void add_to(const Command& command, const std::string& frequency_option, int traits = 0);
+  Result<json> request() const;  // Returns the API's fields.
+};
+
 // The options of `helium branch create` that make a schema-only or anonymized copy.
 struct CopyOptions {
   bool is_schema_only = false, is_anonymized = false;
   std::string rules_file, to_project;
+  RefreshOptions refresh;
+  bool is_writable = false, has_stable_pseudonyms = false;
   bool is_set() const { return is_schema_only || is_anonymized || !to_project.empty(); }
 };
 

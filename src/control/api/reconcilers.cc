@@ -17,6 +17,7 @@
 #include "control/findings/publisher.h"
 #include "control/core/endpoints/adopted_copies.h"
 #include "control/features/sources/reconciler.h"
+#include "control/api/handlers/refreshes.h"
 
 namespace helium::api {
 namespace {
@@ -86,6 +87,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       },
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
+  add_refresh_reconciler(engine);
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
 
   add_chart_reconcilers(engine);

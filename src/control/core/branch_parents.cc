@@ -103,6 +103,8 @@ const state::TimelineConfig* branch_to_promote_for_purge(const state::TenantConf
     if (was_restored && (restored == nullptr || each.start_lsn > restored->start_lsn)) restored = &each;
   }
   if (restored == nullptr || restored->start_lsn < last_start_lsn) return nullptr;
+  // A replaced generation of an anonymized branch stays until its last child is gone. A promotion would only copy it.
+  if (deleted.copy_root && deleted.branch.is_purging && parent_of(tenant, *restored) != nullptr) return nullptr;
   // A deleted timeline without children is about to be purged itself.
   const auto is_child = [&](const auto& each) { return each.ancestor_id == restored->id; };
   return !restored->branch.deleted || std::ranges::any_of(tenant.timelines, is_child) ? restored : nullptr;

@@ -245,7 +245,7 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
     return refuse_branch(target,
                          "cannot be restored from this source, because one of them is a schema-only or anonymized copy "
                          "that shares no history with the other",
-                         "To get newer data into a copy, create another copy.");
+                         "To get newer data, create an anonymized branch with --refresh.");
   for (const state::TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_has_no_source(*each));
     HELIUM_TRY(check_unprotected(*each));

@@ -1,4 +1,4 @@
-// Computes when scheduled snapshots of a branch are due. Does no I/O. All times are UTC.
+// Computes when the scheduled snapshots or refreshes of a branch are due. Does no I/O. All times are UTC.
 #pragma once
 
 #include <optional>
@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "common/state/project.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
@@ -27,6 +28,9 @@ struct Schedule {
   std::string operation_id;
   state::UnixMillis served_before = 0;
 };
+
+HELIUM_REQUIRED_FIELDS(ScheduleItem, frequency, hour, day, month, retention_seconds)
+HELIUM_FIELDS(Schedule, items, served_at, operation_id, served_before)
 
 // Returns the item's latest scheduled time that is not after `now`.
 state::UnixMillis latest_scheduled_time(const ScheduleItem& item, state::UnixMillis now);

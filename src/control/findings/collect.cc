@@ -12,6 +12,7 @@
 #include "control/core/computes/node_calls.h"
 #include "node/daemons/certificates.h"
 #include "control/features/sources/records.h"
+#include "control/findings/refresh_findings.h"
 
 namespace helium::findings {
 
@@ -72,6 +73,7 @@ Findings judge(const state::Cluster& cluster, const Observations& observed, Scop
   }
   add_branch_findings(cluster, observed.storage, findings);
   add_source_findings(cluster, findings);
+  add_refresh_findings(cluster, findings);
   add_backup_findings(cluster, observed.recovery_point, findings);
   add_certificate_findings(own, node::find_expiring_certificates(cluster), findings);
   if (observed.nodes.has_leader && config.nodes.size() > 1)

@@ -67,6 +67,8 @@ inline constexpr Kind kKinds[] = {
     {"move_failing", Level::kWarning, "A repair or a move does not finish."},
     {"disk_low", Level::kWarning, "Caches and temporary files may soon be unable to grow."},
     {"slot_holds_wal", Level::kWarning, "Storage grows, and VACUUM cannot clean the catalogs."},
+    {"refresh_failed", Level::kWarning, "An anonymized branch serves older data than its schedule promises."},
+    {"generation_outdated", Level::kWarning, "Branches have values that are masked by now, or retain an old copy."},
     {"certificate_expiring", Level::kWarning, "Connections that verify the certificate will fail soon."},
     {"backup_unsafe", Level::kWarning, "The loss of one disk loses all data."},
     {"backup_late", Level::kWarning, "A restore would lose more than the last minute."},

@@ -15,6 +15,7 @@
 #include "compute/transfer/copy/copy_schema.h"
 #include "compute/transfer/copy/source_tables.h"
 #include "compute/transfer/source_config.h"
+#include <set>
 
 namespace helium::transfer {
 namespace {
@@ -173,6 +174,27 @@ class CopyJob {
             {"problems", problems_}};
   }
 
+  // A column can also lose its mask without a change of the rules, for example when its foreign key is dropped.
+  Status check_nothing_is_unmasked() const {
+    if (!job_.contains("previous_report")) return {};
+    const json& previous = job_["previous_report"];
+    std::set<std::string> hidden;
+    for (const json& each : previous.at("masked_columns")) hidden.insert(each.at("column").get<std::string>());
+    for (const json& each : previous.at("emptied_tables")) hidden.insert(each.get<std::string>());
+    std::vector<std::string> revealed;
+    for_each_column([&](const SourceDatabase& database, const SourceTable& table, const SourceColumn& column) {
+      if (!table.is_copied || column.is_masked() || column.is_generated) return;
+      if (hidden.contains(database.label(table, column)) ||
+          hidden.contains(fmt::format("{}.{}.{}", database.name, table.schema, table.name)))
+        revealed.push_back(database.label(table, column));
+    });
+    if (revealed.empty()) return {};
+    return fail(
+        kCopyRefused,
+        "these columns were masked or left out, but would now be copied unchanged: " + list_for_note(revealed, 20),
+        "Give them a rule that masks them, or run 'helium masking refresh' with --allow-unmasking.");
+  }
+
   Status check_plan() {
     if (!problems_.empty()) {
       return fail(kCopyRefused,
@@ -186,6 +208,7 @@ class CopyJob {
                               list_for_note(missing, 20)),
                   "Give each column a rule. Use the kind 'keep' for a column that holds nothing sensitive.");
     }
+    HELIUM_TRY(check_nothing_is_unmasked());
     for (const SourceDatabase& database : databases_) {
       HELIUM_ASSIGN(CopySession session, CopySession::open(source_, database.name));
       HELIUM_TRY(RowCopy(source_, session, database, hash_).check_expressions());
@@ -254,14 +277,20 @@ class CopyJob {
         labels_of([](const SourceColumn& column) { return column.has_constants && column.is_masked(); }));
     warnings_.push_back("Text inside the schema, such as defaults, comments, enum labels and function bodies, was "
                         "copied unchanged.");
-    return {{"databases", names_.size()},    {"tables", tables},     {"rows", rows_}, {"masked_columns", masked},
-            {"kept_without_rule", unlisted}, {"warnings", warnings_}};
+    return {{"databases", names_.size()},
+            {"tables", tables},
+            {"rows", rows_},
+            {"masked_columns", masked},
+            {"kept_without_rule", unlisted},
+            {"warnings", warnings_},
+            {"emptied_tables", emptied_tables}};
   }
 
   const json& job_;
   CopyProgress& progress_;
   const bool has_rows_;
-  const KeyedHash hash_{auth::random_bytes(32)};
+  const std::string stored_key_ = job_.value("hash_key", "");
+  const KeyedHash hash_{stored_key_.empty() ? auth::random_bytes(32) : Bytes(stored_key_.begin(), stored_key_.end())};
   Fd source_dir_, work_dir_;
   ServerAddress source_;
   std::vector<std::string> names_, problems_, warnings_;

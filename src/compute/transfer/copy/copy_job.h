@@ -5,6 +5,8 @@
 //   socket_dir, port, pg_version   The source. For a copy, it must be read-only and trust all local logins.
 //   rules           [{"database", "schema", "table", "column", "kind", "argument", "join_group"}]
 //   keeps_unlisted  Whether a column without a rule is kept. Otherwise it stops the copy.
+//   hash_key        Optional. The key of the pseudonyms. The default is a random one.
+//   previous_report Optional. The copy stops if it would reveal a column that this report shows as masked or emptied.
 //   work_dir, bin_dir   A directory that must not exist, and PostgreSQL's programs.
 //   library_settings    The settings with which the source preloads libraries, by name (postgres_launcher.h).
 // A copy leaves a cleanly stopped cluster in WORK_DIR/new. The results are the API's "report" of a copy and its

@@ -12,6 +12,8 @@
 #include "control/features/copies/copy_rules.h"
 #include "control/store/endpoint_records.h"
 #include "control/core/endpoints/points_in_time.h"
+#include "control/api/handlers/copy_runs.h"
+#include "control/api/handlers/refreshes.h"
 
 namespace helium::api {
 namespace {
@@ -45,11 +47,16 @@ bool still_awaits_rows(const control::CopyRecord& record) {
   return record.awaits_rows && (record.started_at == record.created_at || record.outcome != "finished");
 }
 
-// The rules of a branch that awaits its rows decide which of the source's values it gets. So reading and changing them
-// needs the right to copy the source.
+bool is_refreshing(Call& call) {
+  return or_throw(control::load_refresh(call.cluster, call.branch().branch.id)).has_value();
+}
+
+// The rules of a branch that refreshes or awaits its rows decide which of the source's values it gets. So reading and
+// changing them needs the right to copy the source.
 void check_may_use_rules(Call& call) {
   const control::CopyRecord record =
       or_throw(control::load_copy(call.cluster, call.project().id, call.branch().branch.id));
+  if (is_refreshing(call)) call_on_origin(call, record);
   if (!still_awaits_rows(record)) return;
   if (const state::TimelineConfig* source = control::find_branch_by_id(call.project(), record.source_branch_id))
     authorize(call, Permission::kCopyBranch, {.timeline = source});
@@ -73,8 +80,14 @@ void replace_masking_rules(Call& call) {
   });
 }
 
-json get_masking_columns(Call& call) {
-  const MaskingRules rules = stored_masking_rules(call);
+json get_masking_columns(Call& request) {
+  const MaskingRules rules = stored_masking_rules(request);
+  // The rules of a branch that refreshes apply to the columns of its origin.
+  Call call =
+      is_refreshing(request)
+          ? call_on_origin(request,
+                           or_throw(control::load_copy(request.cluster, request.project().id, request.path["branch"])))
+          : request;
   const state::Branch branch = call.branch().branch;
   const std::string name = branch.has_source ? or_throw(control::wake_point_in_time(call.cluster, branch.id, {}))
                                              : call.primary_of(call.branch()).name;
@@ -91,48 +104,13 @@ MaskingRules rules_of_filled_copy(MaskingRules rules, const state::TimelineConfi
   return rules;
 }
 
-// Stages the roles and databases of a copy. Its PostgreSQL has no passwords, so its first primary sets them. Unless
-// `keeps_passwords` is set, the roles get new ones by the rule for the children of protected branches.
-void stage_catalog_of_copy(Call& call, const control::Catalog& source, bool keeps_passwords) {
-  control::Catalog catalog{.roles = source.roles, .databases = source.databases, .sets_passwords = true};
-  catalog.blocks_connections = source.blocks_connections || source.adoption.is_pending;
-  catalog.clears_passwords = catalog.clears_secrets = true;  // The copied schema has the options of foreign servers.
-  for (auto& [name, role] : catalog.roles) {
-    const std::string& owner = name;
-    const bool owns_database =
-        std::ranges::any_of(catalog.databases, [&](const auto& each) { return each.second.owner == owner; });
-    if (!keeps_passwords) {
-      const bool gets_password = !role.verifier.empty() && (!role.is_set_by_sql || owns_database);
-      role = {.can_login = role.can_login, .created_at = state::unix_millis(), .updated_at = state::unix_millis()};
-      if (gets_password) or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
-    }
-    role.oid = 0;
-    role.verifier_lsn = 0;
-    role.is_pending = !role.verifier.empty();
-  }
-  for (auto& [name, database] : catalog.databases) database.oid = 0;
-  catalog.first_start_id = hex(random_id_bytes());
-  control::stage_catalog(call.cluster, call.project().id, call.project().timelines.back(), catalog);
-}
-
-// Resets the record for the run that `operation` makes, and stages it with the run's rules.
-void stage_run(Call& call, const control::Operation& operation, control::CopyRecord record, const MaskingRules& rules) {
-  or_throw(control::stage_copy_cleanup(call.cluster, call.project()));
-  record.operation_id = operation.id;
-  record.started_by = call.key.name;
-  record.outcome = record.error = "";
-  record.is_cancel_requested = false;
-  record.started_at = record.updated_at = operation.created_at;
-  control::stage_copy(call.cluster, operation.tenant, record);
-  control::stage_masking_rules(call.cluster, operation.tenant, operation.id, rules);
-}
-
 // What the routes that create a copy have in common.
 struct CopyRequest {
   Input options;  // Has the fields name, protected and expires_at.
   Input source_project, source_branch, lsn, time, endpoints, annotation;
   Input rules{};  // If absent, the source's stored rules apply.
   bool is_anonymized = false, awaits_rows = false, keeps_unlisted = false;
+  Input refresh{};
 };
 
 // An expression can reveal any value of the source, through the success or failure of the copy.
@@ -151,16 +129,17 @@ void submit_copy(Call& call, const CopyRequest& request) {
   const std::string source_id = request.source_branch.text().empty()
                                     ? control::default_branch(source_call.project()).branch.id
                                     : request.source_branch.text();
+  source_call.path["branch"] = source_id;
   const MaskingRules rules = !request.is_anonymized ? MaskingRules()
                              : request.rules        ? read_masking_rules(request.rules)
-                                                    : or_throw(control::load_masking_rules(call.cluster, source_id));
+                                                    : stored_masking_rules(source_call);
   const BranchSource source = choose_source(source_call, source_call.branch(source_id), request.lsn, request.time);
 
   call.submit([&](control::Operation& operation, state::Instant now) {
     const state::TimelineConfig from = source_call.branch(source_id);
     if (const state::TimelineConfig* ancestor = source_call.project().find_timeline(source.spec.ancestor))
       // Another project may allow other addresses.
-      authorize(source_call, is_same_project ? permission_to_copy(rules) : Permission::kReadRows,
+      authorize(source_call, is_same_project && !request.refresh ? permission_to_copy(rules) : Permission::kReadRows,
                 {.timeline = ancestor, .lsn = source.spec.creation.ancestor_lsn});
     const control::CopyStep step{.source_project_id = to_string(source_call.project().id),
                                  .source_branch_id = source_id,
@@ -173,12 +152,13 @@ void submit_copy(Call& call, const CopyRequest& request) {
     state::TimelineConfig& timeline = tenant.timelines.back();
     read_branch_options(tenant, timeline, request.options, now);
     if (!annotation.empty()) timeline.branch.annotation = json_text(annotation);
-    stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
-    // An expression can contain a secret, such as a salt, so the rules do not go to another project.
-    if (is_same_project) {
+    stage_catalog_of_copy(call, source.catalog);
+    // An expression can contain a secret, such as a salt, so the rules do not go to another project. Those of a
+    // refreshing branch do, because only those who may read its origin can see them.
+    if (is_same_project || request.refresh) {
       or_throw(control::check_space_for_masking_rules(call.cluster, tenant, timeline.branch.id, rules));
       control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id,
-                                   request.awaits_rows ? rules : rules_of_filled_copy(rules, from));
+                                   request.awaits_rows || request.refresh ? rules : rules_of_filled_copy(rules, from));
     }
     stage_run(call, operation,
               {.branch_id = timeline.branch.id,
@@ -196,6 +176,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
                           {"source_branch", source_id},
                           {"kind", request.is_anonymized ? "anonymized" : "schema_only"}};
     for (const Input& endpoint : request.endpoints.items(10)) plan_endpoint(call, operation, timeline, endpoint);
+    if (request.refresh) plan_refreshing_copy(call, operation, request.refresh);
   });
 }
 
@@ -226,12 +207,25 @@ void create_neon_anonymized_branch(Call& call) {
 void create_copy(Call& call) {
   const Input& body = call.body;
   body.check_known_fields({"kind", "name", "source_project_id", "source_branch_id", "source_lsn", "source_timestamp",
-                           "masking_rules", "expires_at", "protected", "endpoints"});
+                           "masking_rules", "expires_at", "protected", "endpoints", "refresh"});
   const bool is_anonymized = body["kind"].required().one_of({"anonymized", "schema_only"}) == "anonymized";
-  if (!is_anonymized && body["masking_rules"]) body["masking_rules"].reject("needs the kind anonymized");
+  for (const char* field : {"masking_rules", "refresh"}) {
+    if (!is_anonymized && body[field]) body[field].reject("needs the kind anonymized");
+  }
+  if (body["refresh"] && (body["source_lsn"] || body["source_timestamp"] || body["protected"].flag()))
+    body["refresh"].reject("cannot be combined with a point in time or with protection");
   call.timeout = Timeout(0);
-  submit_copy(call, {body, body["source_project_id"], body["source_branch_id"], body["source_lsn"],
-                     body["source_timestamp"], body["endpoints"], Input(), body["masking_rules"], is_anonymized});
+  CopyRequest request{body,
+                      body["source_project_id"],
+                      body["source_branch_id"],
+                      body["source_lsn"],
+                      body["source_timestamp"],
+                      body["endpoints"],
+                      Input(),
+                      body["masking_rules"],
+                      is_anonymized};
+  request.refresh = body["refresh"];
+  submit_copy(call, request);
 }
 
 control::CopyRecord find_copy(Call& call, const std::string& branch_id) {
@@ -277,6 +271,8 @@ json copy_view(Call& call, const control::CopyRecord& stored, bool with_report =
   if (status == "running" && !record.progress.is_null()) view["progress"] = record.progress;
   if (status != "running" && !record.error.empty()) view["error"] = {{"message", record.error}};
   if (status != "running" && with_report && !record.report.is_null()) view["report"] = record.report;
+  if (const auto refresh = or_throw(control::load_refresh(call.cluster, record.branch_id)))
+    view["refresh"] = refresh_view(call, *refresh);
   return view;
 }
 
@@ -296,6 +292,10 @@ json list_branch_copies(Call& call) {
 }
 
 json get_copy(Call& call) { return {{"copy", copy_view(call, find_copy(call, call.path["copy"]))}}; }
+
+json refreshed_copy_response(Call& call) {
+  return with_operation(call, "copy", copy_view(call, find_copy(call, call.path["branch"])));
+}
 
 void cancel_copy(Call& call, control::Operation& operation, state::Instant) {
   control::CopyRecord record = find_copy(call, call.path["copy"]);
@@ -338,6 +338,9 @@ json anonymized_status(Call& call) {
 // The first run reads the source. A later one reads the branch itself, as Neon's does. So whoever may change a copy's
 // rules cannot get at the source's values with them.
 void start_anonymization(Call& call) {
+  if (is_refreshing(call))
+    reject_request(kNotAllowed, "this branch refreshes from its origin",
+                   "Run 'helium masking refresh' to apply its rules.");
   or_throw(control::store_current_catalog(call.cluster, {call.project().id, call.branch().id}));
   call.timeout = Timeout(0);
   call.submit([&](control::Operation& operation, state::Instant now) {
@@ -357,8 +360,8 @@ void start_anonymization(Call& call) {
                                            .has_rows = true,
                                            .keeps_unlisted = true},
                                           now));
-    stage_catalog_of_copy(call, or_throw(control::last_known_catalog(call.cluster, {operation.tenant, target})),
-                          /*keeps_passwords=*/true);
+    const control::Catalog catalog = or_throw(control::last_known_catalog(call.cluster, {operation.tenant, target}));
+    stage_catalog_of_copy(call, catalog, catalog);
     stage_run(call, operation, record, stored_masking_rules(call));
   });
 }
@@ -377,6 +380,8 @@ Routes copy_routes() {
       {"POST", "P/branch_copies", kChange, new_copy_response, create_copy, 201},
       {"GET", "P/branch_copies/:copy", kRead, get_copy},
       {"POST", "P/branch_copies/:copy/cancel", kChange, get_copy, submit_plan<cancel_copy>},
+      {"POST", "B/refresh", kChange, refreshed_copy_response, submit_refresh},
+      {"PATCH", "B/refresh", kChange, refreshed_copy_response, submit_plan<update_refresh>},
       {"POST", "P/branch_anonymized", kChange, new_branch_response, create_neon_anonymized_branch, 201},
       {"POST", "B/anonymize", kChange, anonymized_status, start_anonymization},
       {"GET", "B/anonymized_status", kRead, anonymized_status},

@@ -16,6 +16,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
 #include "control/store/endpoint_records.h"
+#include "control/api/handlers/refreshes.h"
 
 namespace helium::api {
 namespace {
@@ -67,6 +68,8 @@ void create_endpoint(Call& call, control::Operation& operation, state::Instant) 
   operation.action = "create_compute";
   operation.shares = {operation.branch_id = timeline.branch.id};
   plan_endpoint(call, operation, timeline, input);
+  if (const auto refresh = or_throw(control::load_refresh(call.cluster, timeline.branch.id)))
+    apply_read_only_default(*refresh, operation);
 }
 
 void update_endpoint(Call& call, control::Operation& operation, state::Instant) {

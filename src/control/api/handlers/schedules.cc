@@ -7,13 +7,6 @@
 #include "control/api/call.h"
 #include "control/core/branch_rules.h"
 
-namespace helium::control {
-
-HELIUM_REQUIRED_FIELDS(control::ScheduleItem, frequency, hour, day, month, retention_seconds)
-HELIUM_FIELDS(control::Schedule, items, served_at, operation_id, served_before)
-
-}  // namespace helium::control
-
 namespace helium::api {
 namespace {
 
@@ -40,17 +33,7 @@ void stage_schedule(Call& call, const control::Schedule& schedule) {
       {kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : json_text(schedule)});
 }
 
-json get_schedule(Call& call) {
-  json views = json::array();
-  for (const control::ScheduleItem& item : load_schedule(call).items) {
-    json& view = views.emplace_back(json{{"frequency", item.frequency}});
-    if (item.frequency != "hourly") view["hour"] = item.hour;
-    if (item.frequency != "hourly" && item.frequency != "daily") view["day"] = item.day;
-    if (item.frequency == "yearly") view["month"] = item.month;
-    if (item.retention_seconds != 0) view["retention_seconds"] = item.retention_seconds;
-  }
-  return {{"schedule", views}};
-}
+json get_schedule(Call& call) { return {{"schedule", schedule_view(load_schedule(call))}}; }
 
 void put_schedule(Call& call, control::Operation& operation, state::Instant now) {
   operation.shares = {operation.branch_id = call.branch().branch.id};
@@ -102,6 +85,18 @@ control::ScheduleItem read_schedule_item(const Input& input) {
   return {frequency, static_cast<int>(input["hour"].integer(0, 23, 0)),
           static_cast<int>(input["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
           static_cast<int>(input["month"].integer(1, 12, 1)), input["retention_seconds"].integer(3600, INT32_MAX, 0)};
+}
+
+json schedule_view(const control::Schedule& schedule) {
+  json views = json::array();
+  for (const control::ScheduleItem& item : schedule.items) {
+    json& view = views.emplace_back(json{{"frequency", item.frequency}});
+    if (item.frequency != "hourly") view["hour"] = item.hour;
+    if (item.frequency != "hourly" && item.frequency != "daily") view["day"] = item.day;
+    if (item.frequency == "yearly") view["month"] = item.month;
+    if (item.retention_seconds != 0) view["retention_seconds"] = item.retention_seconds;
+  }
+  return views;
 }
 
 Status Scheduler::tick() {

@@ -13,6 +13,8 @@ namespace helium::api {
 
 // Reads one entry of a request's `schedule` array. Throws if it is invalid.
 control::ScheduleItem read_schedule_item(const Input& input);
+// Returns the `schedule` array of a response.
+json schedule_view(const control::Schedule& schedule);
 
 class Scheduler {
  public:

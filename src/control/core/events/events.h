@@ -15,7 +15,7 @@ inline constexpr std::string_view kEventTypes[] = {
     "branch.created",       "branch.restored",        "branch.deleted",       "operation.failed",
     "quota.exceeded",       "merge_request.opened",   "merge_request.ready",  "merge_request.conflicts",
     "merge_request.failed", "merge_request.approved", "merge_request.merged", "merge_request.closed",
-    "finding.opened",       "finding.resolved"};
+    "finding.opened",       "finding.resolved",       "branch.refresh_failed"};
 
 // Returns true if `filter` is the event type `type`, or its group, such as "branch.*". Does no I/O.
 bool event_matches(std::string_view filter, std::string_view type);

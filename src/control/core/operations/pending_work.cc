@@ -37,6 +37,8 @@ Result<PendingWork> load_pending_work(const state::Cluster& cluster, const Tenan
   for (const Operation& operation : open) {
     for (Endpoint& endpoint : pending_endpoints(operation)) work.endpoints.push_back(std::move(endpoint));
     for (const Step& step : remaining_steps(operation)) {
+      // A branch that is refreshed serves its clients until the copy is complete.
+      if (step.kind == StepKind::kCopy && !step.other.is_valid()) break;
       if (step.kind == StepKind::kChangeCatalog) add_changed_name(step, work.names[operation.branch_id]);
       if (step.kind == StepKind::kSwap) work.replaced.insert({step.timeline, step.other});
     }

@@ -25,6 +25,7 @@
 #include "control/store/endpoint_records.h"
 #include "common/process/spawn.h"
 #include "control/core/endpoints/adopted_copies.h"
+#include "control/core/catalog/password_encryption.h"
 
 namespace helium::control {
 namespace {
@@ -67,14 +68,16 @@ class CopyRun {
     const Result<Lsn> outcome = build();
     remove_source();
     remove_import_files(cluster_, id_, /*may_have_servers=*/!outcome);
-    HELIUM_TRY(update([&](CopyRecord& record, Operation& stored) {
+    HELIUM_TRY(update([&](CopyRecord& record, Operation& stored) -> Status {
       record.outcome = outcome ? "finished" : is_canceled_ ? "canceled" : "failed";
       record.error = outcome ? "" : public_text(outcome.error());
       record.progress = nullptr;
       stage_masking_rules(cluster_, id_.tenant, operation_.id, {});
-      if (!outcome) return;
+      HELIUM_TRY(stage_generation(outcome));
+      if (!outcome) return {};
       record.report = report_;
       stored.warnings = warnings_;
+      return {};
     }));
     return outcome;
   }
@@ -89,14 +92,15 @@ class CopyRun {
     };
     report("Starting a read-only endpoint on the source");
     HELIUM_ASSIGN(const Endpoint source, start_source());
-    HELIUM_ASSIGN(const std::vector<MaskingRule> rules, load_masking_rules(cluster_, operation_.id));
+    HELIUM_ASSIGN(rules_, load_masking_rules(cluster_, operation_.id));
     HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster_, source.pg_version));
     HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster_, id_));
-    json job = copy_job(cluster_, step_.has_rows ? "anonymized" : "schema_only", source, rules);
+    json job = copy_job(cluster_, step_.has_rows ? "anonymized" : "schema_only", source, rules_);
     job.update({{"keeps_unlisted", step_.keeps_unlisted},
                 {"library_settings", library_settings_},
                 {"work_dir", (dir.path / "work").string()},
                 {"bin_dir", bin_dir.string()}});
+    HELIUM_TRY(add_refresh_fields(job));
     HELIUM_ASSIGN(report_, run_job(job, dir));
     if (report_.contains("warnings")) {
       HELIUM_ASSIGN(warnings_, decode_document<std::vector<std::string>>("warnings", json_text(report_["warnings"])));
@@ -185,16 +189,50 @@ class CopyRun {
     return explain_closed_connection(run_transfer(cluster_, dir, transfer), stopped);
   }
 
+  Status add_refresh_fields(json& job) const {
+    HELIUM_ASSIGN(const std::optional<Refresh> refresh, load_refresh(cluster_, operation_.branch_id));
+    if (!refresh) return {};
+    if (!refresh->sealed_hash_key.empty()) {
+      HELIUM_ASSIGN(job["hash_key"], decrypt_password(cluster_, id_.tenant, hash_key_name(refresh->branch_id),
+                                                      refresh->sealed_hash_key));
+    }
+    HELIUM_ASSIGN(const CopyRecord record, load_copy(cluster_, id_.tenant, operation_.branch_id));
+    if (!step_.allows_unmasking && record.report.is_object()) job["previous_report"] = record.report;
+    return {};
+  }
+
+  // Records the outcome for a branch that refreshes. The caller holds the cluster lock.
+  Status stage_generation(const Result<Lsn>& outcome) {
+    HELIUM_ASSIGN(std::optional<Refresh> refresh, load_refresh(cluster_, operation_.branch_id));
+    const state::TimelineConfig* const copy = cluster_.config.find_timeline(id_);
+    if (!refresh || copy == nullptr) return {};
+    const Step* const swap = operation_.find_step(StepKind::kSwap);
+    if (!outcome) {
+      if (swap != nullptr && !is_canceled_) stage_refresh_failure(cluster_, id_.tenant, *refresh, outcome.error());
+      return {};
+    }
+    const Generation added{.system_id = copy->system_id, .created_at = operation_.created_at};
+    const state::TimelineConfig* const serving =
+        swap ? cluster_.config.find_timeline({id_.tenant, swap->timeline}) : nullptr;
+    const std::string rules_id = applied_rules_id(refresh->branch_id);
+    HELIUM_ASSIGN(const std::vector<MaskingRule> previous, load_masking_rules(cluster_, rules_id));
+    add_generation(*refresh, added, serving ? serving->system_id : "", are_rules_stricter(previous, rules_),
+                   state::unix_millis());
+    stage_masking_rules(cluster_, id_.tenant, rules_id, rules_);
+    stage_refresh(cluster_, *refresh);
+    return {};
+  }
+
   Status check_not_canceled() {
     is_canceled_ |= load_copy(cluster_, id_.tenant, operation_.branch_id).value_or(CopyRecord()).is_cancel_requested;
     return is_canceled_ ? fail(kNotAllowed, "the copy was canceled") : Status();
   }
 
-  Status update(const std::function<void(CopyRecord&, Operation&)>& change) {
+  Status update(const std::function<Status(CopyRecord&, Operation&)>& change) {
     return cluster_.update(id_.tenant, [&](state::ClusterConfig&) -> Status {
       HELIUM_ASSIGN(Operation stored, load_operation(cluster_, operation_.id));
       HELIUM_ASSIGN(CopyRecord record, load_copy(cluster_, id_.tenant, operation_.branch_id));
-      change(record, stored);
+      HELIUM_TRY(change(record, stored));
       record.updated_at = stored.updated_at = state::unix_millis();
       stage_operation(cluster_, stored);
       if (!record.branch_id.empty()) stage_copy(cluster_, id_.tenant, record);
@@ -209,6 +247,7 @@ class CopyRun {
       const uint64_t total = progress.value("total", uint64_t{0});
       stored.progress = progress.value("message", "");
       if (total > 0) stored.progress += fmt::format(" ({}% of all rows)", 100 * progress.value("done", total) / total);
+      return Status();
     });
   }
 
@@ -217,6 +256,7 @@ class CopyRun {
   const TenantTimelineId id_;
   const std::string endpoint_name_;
   CopyStep step_;
+  std::vector<MaskingRule> rules_;
   std::map<std::string, std::string> library_settings_;  // Those of the source.
   bool is_canceled_ = false;
   json report_;

@@ -5,6 +5,7 @@
 
 #include "control/features/copies/masking_rules.h"
 #include "control/store/cluster.h"
+#include "control/features/copies/refresh.h"
 
 namespace helium::control {
 
@@ -36,6 +37,20 @@ void stage_masking_rules(state::Cluster& cluster, const TenantId& tenant, const 
 // Returns kNotAllowed if the project would store too many rules after it has given these to the branch.
 Status check_space_for_masking_rules(const state::Cluster& cluster, const state::TenantConfig& tenant,
                                      const std::string& branch_id, const std::vector<MaskingRule>& rules);
+
+// Returns nullopt unless the branch refreshes.
+Result<std::optional<Refresh>> load_refresh(const state::Cluster& cluster, const std::string& branch_id);
+// Returns the refreshing branches of one project, or of all projects.
+Result<std::vector<Refresh>> list_refreshes(const state::Cluster& cluster, std::optional<std::string> project_id = {});
+// Returns those whose latest refresh has failed, or that have a generation that is expired or has weaker rules.
+Result<std::vector<Refresh>> list_flagged_refreshes(const state::Cluster& cluster);
+void stage_refresh(state::Cluster& cluster, const Refresh& refresh);
+// Records a failed refresh of the copy, and stages the event "branch.refresh_failed".
+void stage_refresh_failure(state::Cluster& cluster, const TenantId& tenant, Refresh refresh, const Error& error);
+// The `owner_id` of the rules with which the newest generation of a branch was made.
+inline std::string applied_rules_id(const std::string& branch_id) { return "applied-" + branch_id; }
+// The name under which encrypt_password() stores Refresh::sealed_hash_key.
+inline std::string hash_key_name(const std::string& branch_id) { return "masking key of " + branch_id; }
 
 // Removes the rules and the old records of branches that no longer exist.
 Status stage_copy_cleanup(state::Cluster& cluster, const state::TenantConfig& tenant);

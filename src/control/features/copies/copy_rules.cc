@@ -20,25 +20,34 @@ Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_versi
   return {};
 }
 
-Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version,
-                           CopyStep step, state::Instant now) {
+Status plan_refresh(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version, CopyStep step,
+                    state::Instant now) {
   HELIUM_TRY(plan_copy(tenant, operation, pg_version, std::move(step)));
   state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
-  if (!listed_children(tenant, old_timeline).empty()) {
-    return fail(
-        kNotAllowed,
-        fmt::format("branch '{}' has child branches, which would keep its current values", old_timeline.branch_name),
-        "Delete them first, or create another anonymized branch.");
-  }
-  new_timeline.copy_root = old_timeline.copy_root;
-  Step copy = operation.steps.back();
-  copy.other = target;
-  operation.steps.pop_back();
+  new_timeline.copy_root = old_timeline.copy_root;  // This allows resets between the generations.
   HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
-  operation.steps.insert(operation.steps.end() - 1, std::move(copy));
+  operation.holds.erase(operation.branch_id);
+  operation.shares.insert(operation.branch_id);
+  // The new timeline gets the passwords that the branch has now, so the swap would undo a later change.
+  operation.holds.insert("catalog of " + operation.branch_id);
   // The swap gives this record to the old timeline.
   mark_deleted(tenant, new_timeline, now);
   new_timeline.branch.is_closed = new_timeline.branch.is_purging = true;
+  return {};
+}
+
+Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version,
+                           CopyStep step, state::Instant now) {
+  if (const state::TimelineConfig& branch = *tenant.find_timeline(target); !listed_children(tenant, branch).empty()) {
+    return fail(kNotAllowed,
+                fmt::format("branch '{}' has child branches, which would keep its current values", branch.branch_name),
+                "Delete them first, or create another anonymized branch.");
+  }
+  HELIUM_TRY(plan_refresh(tenant, operation, target, pg_version, std::move(step), now));
+  operation.holds.insert(operation.branch_id);
+  // The copy reads the branch itself, so it must come after the steps that stop all writes.
+  operation.steps.front().other = target;
+  std::rotate(operation.steps.begin(), operation.steps.begin() + 1, operation.steps.end() - 1);
   return {};
 }
 

@@ -13,12 +13,13 @@ namespace helium::control {
 struct CopyStep {
   std::string source_project_id, source_branch_id;
   std::string source_lsn{}, source_time{};
-  bool has_rows = false;        // False for a schema-only copy.
-  bool keeps_unlisted = false;  // Whether columns without a rule are kept. Otherwise they stop the run.
-  std::string process_id{};     // The process that has planned the step. Another one does not resume it.
+  bool has_rows = false;          // False for a schema-only copy.
+  bool keeps_unlisted = false;    // Whether columns without a rule are kept. Otherwise they stop the run.
+  std::string process_id{};       // The process that has planned the step. Another one does not resume it.
+  bool allows_unmasking = false;  // Whether a refresh may copy a column unchanged that the last generation has masked.
 };
 HELIUM_FIELDS(CopyStep, source_project_id, source_branch_id, source_lsn, source_time, has_rows, keeps_unlisted,
-              process_id)
+              process_id, allows_unmasking)
 
 // Plans a copy as a new branch. Its timeline is appended to the tenant, with its branch id as its name.
 Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_version, CopyStep step);
@@ -27,6 +28,11 @@ Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_versi
 // the operation ends. Its old timeline is then purged, because it has the values that the new rules mask.
 Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version,
                            CopyStep step, state::Instant now);
+
+// Plans a copy that becomes the next generation (refresh.h) of the branch on the timeline `target`. The branch serves
+// clients and can get children until the copy is complete. Its old timeline is purged when nothing descends from it.
+Status plan_refresh(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version, CopyStep step,
+                    state::Instant now);
 
 // Returns the random id that this process stores in the kCopy and kUpgrade steps that it plans.
 const std::string& planning_process_id();

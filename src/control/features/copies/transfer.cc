@@ -53,6 +53,7 @@ Result<nlohmann::json> run_transfer(const state::Cluster& cluster, const clients
   constexpr Timeout kExitPollInterval{50};
   HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
   HELIUM_ASSIGN(const Fd input, open_file(dir.path / "job", O_CREAT | O_TRUNC | O_RDWR, 0600));
+  ::unlink((dir.path / "job").c_str());  // A job can contain a key.
   HELIUM_TRY(pwrite_all(input, as_bytes(json_text(transfer.input)), 0));
   HELIUM_ASSIGN(const Fd report, open_file(dir.path / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_ASSIGN(const Fd progress, open_file(dir.path / "progress", O_CREAT | O_TRUNC | O_RDWR, 0600));
