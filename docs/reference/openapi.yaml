@@ -973,7 +973,17 @@ paths:
                   description: The tables to compare, named as in SQL. The default is all tables.
                 full: {type: boolean, default: false, description: Whether to read all rows instead of the changed blocks.}
                 schema_only: {type: boolean, default: false, description: Whether to compare only the schema.}
-              required: [to]
+                undo:
+                  type: object
+                  description: >-
+                    Replaces `from` and `to`, of which `to` is otherwise required. The diff leads back to an earlier
+                    state, and its SQL is a repair script, which fails if a row has changed since.
+                  properties:
+                    branch_id: {type: string, description: The branch. It needs no endpoint.}
+                    timestamp: {type: string, format: date-time, description: Undo all changes after this time.}
+                    lsn: {type: string, description: Undo all changes after this LSN.}
+                    xid: {type: integer, description: Undo only this transaction.}
+                  required: [branch_id]
       responses:
         '201':
           description: Success.

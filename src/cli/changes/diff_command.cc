@@ -207,6 +207,13 @@ Status print_diff(const ProjectClient& project, const json& diff, uint64_t rows_
   return write_output(text + (has_differences(diff) ? "\n" : "") + format_summary(diff) + "\n");
 }
 
+Status print_repair_script(const ProjectClient& project, const json& body) {
+  HELIUM_ASSIGN(const json diff, run_job(project.api, project.path + "/diffs", "diff", body));
+  HELIUM_TRY(print_diff_sql(project, diff));
+  print_progress("{}\nNothing was changed. Review the script, and run it with psql.", format_summary(diff));
+  return {};
+}
+
 void add_diff_commands(CommandLine& line) {
   static DiffArguments arguments;
   CLI::App* command = add_project_command(

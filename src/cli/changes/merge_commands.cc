@@ -7,6 +7,7 @@
 #include "cli/prompt.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "cli/changes/diff_command.h"
 
 namespace helium::cli {
 namespace {
@@ -19,7 +20,7 @@ struct MergeArguments {
   uint64_t xid = 0;
   int64_t revision = 0;
   bool has_rows_after_migration = false, is_schema_only = false, has_no_scripts = false;
-  bool is_dry_run = false, leaves_request = false, is_confirmed = false, lists_all = false;
+  bool is_dry_run = false, leaves_request = false, is_confirmed = false, lists_all = false, as_sql = false;
 } merge_arguments;
 
 // Adds the kind of merge, the accepted risks and the default choice to the body of a request.
@@ -173,6 +174,14 @@ Status merge_branch(const ProjectClient& project) {
 
 Status undo_in_branch(const ProjectClient& project, json body) {
   HELIUM_ASSIGN(const json branch, project.find_branch(merge_arguments.target));
+  if (merge_arguments.as_sql) {
+    body.erase("kind");
+    body["branch_id"] = branch.at("id");
+    return print_repair_script(project, {{"undo", body},
+                                         {"tables", merge_arguments.tables},
+                                         {"database_name", merge_arguments.database},
+                                         {"role_name", merge_arguments.role}});
+  }
   body["target_branch_id"] = branch.at("id");
   return run_merge_request(project, std::move(body));
 }
@@ -348,6 +357,14 @@ void add_table_option(CLI::App* command) {
 void add_undo_commands(CommandLine& line) {
   MergeArguments& arguments = merge_arguments;
   CLI::App& group = *add_group(line.app, "undo", "Undo changes of a branch while the rest of its database goes on.");
+  const auto add_sql_option = [&](CLI::App* command) {
+    CLI::Option* sql = command->add_flag(
+        "--sql", arguments.as_sql,
+        "Change nothing, and print a psql script that makes the undo, for example on the server that the branch follows.");
+    for (const char* other : {"--yes", "--dry-run", "--request", "--title", "--resolve", "--on-conflict", "--accept",
+                              "--migration", "--json"})
+      sql->excludes(other);
+  };
   const auto add_branch_option = [&](CLI::App* command) {
     not_empty(command->add_option("--branch", arguments.target, "Branch to change. Default: the default branch."));
   };
@@ -356,6 +373,7 @@ void add_undo_commands(CommandLine& line) {
   not_empty(command->add_option("--to", arguments.moment, "A time such as '10 minutes ago', or an LSN."))->required();
   add_branch_option(command);
   add_new_request_options(command, /*is_undo=*/true);
+  add_sql_option(command);
 
   command =
       add_project_command(line, group, "transaction", "Revert one transaction.", [](const ProjectClient& project) {
@@ -366,6 +384,7 @@ void add_undo_commands(CommandLine& line) {
   add_branch_option(command);
   add_table_option(command);
   add_new_request_options(command, /*is_undo=*/true);
+  add_sql_option(command);
 
   command = add_project_command(line, group, "merge", "Revert a merge or an undo.", [](const ProjectClient& project) {
     return run_merge_request(project, {{"kind", "revert_merge"}, {"merge_request_id", merge_arguments.request_id}});

@@ -96,8 +96,10 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   for (schema::RelationPair& pair : schema::relation_pairs(schemas)) {
     input.matches.push_back({.a = pair.a_oid, .b = pair.b_oid, .columns = std::move(pair.columns)});
   }
-  if (scope.is_merge) {
+  if (scope.is_merge || scope.is_undo) {
     for (const StateFacts* state : {&facts_a, &facts_b}) HELIUM_TRY(check_unambiguous(scope.tables, *state));
+  }
+  if (scope.is_merge) {
     const schema::SeparatePartitions separate = find_separate_partitions(schemas, select_tables(schemas, scope));
     input.separate_in_a = separate.a;
     input.separate_in_b = separate.b;
@@ -111,6 +113,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     writer->summary().table_filters = input.table_filters;
     HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, scope, *writer));
     if (scope.is_merge) HELIUM_TRY(write_raw_catalogs(*a, *b, *writer));
+    if (scope.is_undo && !scope.is_merge) HELIUM_TRY(writer->put_document("repair", nlohmann::json::object()));
     if (reads_rows) HELIUM_TRY(compare_rows(*a, *b, plan, changes, scope.is_merge, planted_bug, *writer));
     HELIUM_TRY(writer->finish());
     nlohmann::json result = to_json(writer->summary());

@@ -17,6 +17,7 @@
 #include "diff/schema/schema_diff.h"
 #include "diff/schema/schema_merge.h"
 #include "diff/schema/sql_text.h"
+#include "diff/schema/repair_checks.h"
 
 namespace helium::diff::schema {
 namespace {
@@ -41,6 +42,9 @@ class ScriptWriter {
       : reader_(reader), summary_(reader.summary()), write_(write) {}
 
   Result<std::vector<Problem>> run() {
+    const Result<nlohmann::json> repair = reader_.document("repair");
+    if (!repair && repair.error().code != ErrorCode::kNotFound) return fail(repair.error());
+    is_repair_ = repair.has_value();
     HELIUM_TRY(read_schemas());
     HELIUM_TRY(plan());
     // The migration begins with the state after `preparation`, so it undoes that by itself.
@@ -49,8 +53,15 @@ class ScriptWriter {
     problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
 
     write_header(migration);
+    if (is_repair_)
+      section("Other sessions cannot write these tables until the script ends",
+              lock_repaired_tables(comparison_, plan_));
     section("Triggers, rules and constraints that would interfere with the rows", preparation);
+    if (is_repair_) HELIUM_TRY(write_checks());
     for (const size_t position : plan_.order | std::views::reverse) HELIUM_TRY(write_deletes(tables_[position]));
+    if (is_repair_)
+      section("Checks of the remaining rows",
+              (deleted_rows_ > 0 ? check_write_count(deleted_rows_) : "") + check_conversions(comparison_));
     std::string restoration;
     for (size_t i = 0; i < moved_.size(); ++i) restoration += set_rows_aside(moved_[i], i + 1);
     section("Schema", migration.before);
@@ -74,13 +85,45 @@ class ScriptWriter {
     index_relations(comparison_.b, b_relations_);
     if (summary_.table_filters.empty()) return {};
     // The goal is A with the changes of the selected tables.
-    const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true}, {summary_.table_filters});
+    const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true},
+                            {.tables = summary_.table_filters, .is_undo = is_repair_});
+    if (is_repair_) HELIUM_TRY(check_repair_scope(merge.selection()));
     if (!check_references(merge.merged().b))
       return fail(ErrorCode::kInvalid, "write the SQL for the selected tables: " + merge.conflicts().front().message,
                   "Select the other table too.");
     for (auto& [oid, id] : b_relations_) id = merge.merged_object(id);
     comparison_ = merge.merged();
     problems_ = merge.conflicts();
+    return {};
+  }
+
+  // A repair must not change a table that the user did not name.
+  Status check_repair_scope(const Selection& selection) {
+    if (select_tables(comparison_, {summary_.table_filters, true, true}).a != selection.a)
+      return fail(ErrorCode::kInvalid, "a repair script cannot cover a single partition",
+                  "Name the partitioned table.");
+    if (const std::vector<ObjectId> children = find_affected_children(comparison_, selection); !children.empty())
+      return fail(ErrorCode::kInvalid,
+                  "the script would also change the columns of " + comparison_.a.full_name(children[0]),
+                  "Name that table too.");
+    for (const ObjectId id : find_missing_dependents(comparison_, selection))
+      notes_ += comment_line("Not restored, although it was dropped with the tables: " + comparison_.b.full_name(id));
+    return {};
+  }
+
+  Status write_checks() {
+    section("Checks that nothing has changed since", check_repaired_tables(comparison_, tables_));
+    for (const DiffTable& table : summary_.tables) {
+      RowChecks checks(table, out_);
+      for (const Change change : {Change::kUpdate, Change::kDelete}) {
+        HELIUM_TRY(for_each_row(table, change, [&](const Values& old_row, const Values&, uint64_t count) {
+          checks.expect(old_row, count);
+          return Status();
+        }));
+      }
+      checks.flush();
+    }
+    if (std::ranges::any_of(tables_, &TableWork::has_deletes)) out_ += begin_counting_writes();
     return {};
   }
 
@@ -104,12 +147,19 @@ class ScriptWriter {
         return Status();
       }));
       tables_.push_back(std::move(work));
+      if (is_repair_ && table.key.empty())
+        notes_ += comment_line("Run this script only once. It cannot detect a second run in a table without a key: " +
+                               table.relation().display_name());
+    }
+    for (const NotCompared& entry : summary_.not_compared) {
+      if (is_repair_ && entry.kind == "table")
+        problems_.push_back({entry.name, "The rows of " + entry.name + " could not be read."});
     }
     plan_ = plan_rows(comparison_, tables_, moved_);
     options_.has_only_known_rows = true;
     options_.already_dropped = plan_.dropped_constraints;
     for (const DiffSequence& sequence : summary_.sequences)
-      options_.set_later.insert(find(b_relations_, sequence.b.relation));
+      if (!is_repair_ || !sequence.a) options_.set_later.insert(find(b_relations_, sequence.b.relation));
     return {};
   }
 
@@ -136,14 +186,21 @@ class ScriptWriter {
 
   void write_header(const Migration& migration) {
     out_ +=
-        "-- This script turns the first state of a diff into the second. Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n";
+        is_repair_
+            ? "-- This script undoes changes in one transaction. It fails if a row that it writes has changed since.\n"
+              "-- Run it as the owner of the tables with: psql -f FILE\n"
+              "\\set ON_ERROR_STOP on\n" +
+                  notes_
+            : "-- This script turns the first state of a diff into the second. Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n";
     for (const NotCompared& entry : summary_.not_compared)
       out_ += comment_line(
           fmt::format("Not compared: {}{}{}. {}", entry.kind, entry.name.empty() ? "" : " ", entry.name, entry.reason));
     for (const std::string& note : migration.notes) out_ += comment_line(note);
     out_ += "SET client_encoding = 'UTF8';\nSET standard_conforming_strings = on;\n";
+    // The checks of a repair must see what was committed while it waited for its locks.
+    if (is_repair_) out_ += "BEGIN ISOLATION LEVEL READ COMMITTED;\n";
     for (const std::string& statement : migration.enum_values) out_ += statement + ";\n";
-    out_ += "BEGIN;\n";
+    if (!is_repair_) out_ += "BEGIN;\n";
     if (!problems_.empty()) {
       out_ += "\n";
       for (const Problem& problem : problems_) out_ += comment_line(problem.message);
@@ -170,12 +227,15 @@ class ScriptWriter {
     RowStatements statements(*work.table, out_);
     HELIUM_TRY(for_each_row(*work.table, Change::kDelete, [&](const Values& old_row, const Values&, uint64_t count) {
       statements.remove(old_row, count);
+      deleted_rows_ += count;
       return Status();
     }));
     if (work.has_reinserts) {
       HELIUM_TRY(
           for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
-            if (work.is_reinserted(old_row, new_row)) statements.remove(old_row, 1);
+            if (!work.is_reinserted(old_row, new_row)) return Status();
+            statements.remove(old_row, 1);
+            ++deleted_rows_;
             return Status();
           }));
     }
@@ -243,9 +303,20 @@ class ScriptWriter {
     std::string sql;
     for (const DiffSequence& sequence : summary_.sequences) {
       const SequenceValue& value = sequence.b;
-      sql += fmt::format("SELECT setval({}, {}, {});\n",
-                         quote_literal(identifier(value.relation.schema) + "." + identifier(value.relation.name)),
-                         value.last_value, value.is_called);
+      const std::string name = identifier(value.relation.schema) + "." + identifier(value.relation.name);
+      const std::string call =
+          fmt::format("setval({}, {}, {})", quote_literal(name), value.last_value, value.is_called);
+      if (!is_repair_ || !sequence.a) {
+        sql += "SELECT " + call + ";\n";
+        continue;
+      }
+      // A sequence only moves forward, which it must after the undo of TRUNCATE ... RESTART IDENTITY.
+      const ObjectId id = find(b_relations_, value.relation);
+      const bool descends = id != kNone && comparison_.b[id].get("increment").starts_with('-');
+      if (value.is_called &&
+          (descends ? value.last_value <= sequence.a->last_value : value.last_value >= sequence.a->last_value))
+        sql += fmt::format("SELECT {} FROM {} WHERE last_value {} {};\n", call, name,
+                           descends ? ">=" : "<=", value.last_value);
     }
     section("Sequences", sql);
   }
@@ -286,6 +357,9 @@ class ScriptWriter {
   RowPlan plan_;
   MigrationOptions options_;
   std::vector<Problem> problems_;
+  bool is_repair_ = false;
+  uint64_t deleted_rows_ = 0;
+  std::string notes_;  // comment lines for the start of a repair script
   std::string out_;
 };
 

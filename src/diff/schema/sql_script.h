@@ -1,4 +1,7 @@
 // The script of `helium diff --sql`, which turns state A into state B (docs/reference/schema-diff.md).
+//
+// If the diff file has the document "repair", the result is the *repair script* of `helium undo --sql`. It is meant for
+// a database that has gone on since state A, so it checks what it overwrites, and it sets no sequence back.
 
 #pragma once
 

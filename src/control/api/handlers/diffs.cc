@@ -176,6 +176,25 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
   };
 }
 
+// Chooses the states of a diff that leads back to an earlier time of a branch, or to the moment before a transaction.
+void choose_undo_states(Call& call, const Input& undo, jobs::DiffRequest& request) {
+  undo.check_known_fields({"branch_id", "timestamp", "lsn", "xid"});
+  if (bool(undo["xid"]) == (undo["timestamp"] || undo["lsn"])) undo.reject("needs one of timestamp, lsn and xid");
+  if (call.body["from"] || call.body["to"] || call.body["merge_base_with"] || request.is_schema_only)
+    undo.reject("cannot be combined with from, to, merge_base_with or schema_only");
+  request.purpose = jobs::DiffPurpose::kRepair;
+  request.to = read_state(call, undo);
+  request.from.branch_id = request.to.branch_id;
+  if (!undo["xid"]) {
+    request.from.state = or_throw(jobs::resolve_state(call.cluster, call.project().id, request.to.branch_id));
+    return;
+  }
+  const auto xid = static_cast<uint64_t>(undo["xid"].integer(3, kJsonIntegerMax, 0));
+  const jobs::Transaction transaction = or_throw(jobs::find_transaction_to_undo(call.cluster, request.to.state, xid));
+  request.from.state = or_throw(jobs::lease_state(call.cluster, transaction.after));
+  request.to.state = or_throw(jobs::lease_state(call.cluster, transaction.before));
+}
+
 json state_of_diff(const jobs::JobRecord& record, const char* side) {
   return record.result.contains(side) ? record.result[side] : record.request.at(side);
 }
@@ -222,9 +241,9 @@ json diff_response(const jobs::JobRecord& record) {
 }
 
 json create_diff(Call& call) {
-  const Input from = call.body["from"], to = call.body["to"].required();
+  const Input from = call.body["from"], to = call.body["to"], undo = call.body["undo"];
   call.body.check_known_fields(
-      {"from", "to", "merge_base_with", "database_name", "role_name", "tables", "full", "schema_only"});
+      {"from", "to", "undo", "merge_base_with", "database_name", "role_name", "tables", "full", "schema_only"});
   for (const Input& side : {from, to}) {
     if (side) side.check_known_fields({"branch_id", "timestamp", "lsn"});
   }
@@ -238,12 +257,16 @@ json create_diff(Call& call) {
                             .key_id = call.key.id};
   for (const Input& table : call.body["tables"].items(kDiffTableFiltersMax))
     request.tables.push_back(table.required().text());
-  if (from) request.from = read_state(call, from);
-  request.to = read_state(call, to);
-  if (from)
+  if (undo) {
+    choose_undo_states(call, undo, request);
+  } else if (from) {
+    request.from = read_state(call, from);
+    request.to = read_state(call, to.required());
     fork_or_reject(call, request.from, request.to);
-  else
+  } else {
+    request.to = read_state(call, to.required());
     start_at_merge_base(call, request);
+  }
 
   const jobs::JobRecord started = or_throw(jobs::start_diff(call.engine, call.cluster, request));
   call.audit_details.insert({{"diff", started.id},

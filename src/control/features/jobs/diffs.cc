@@ -56,6 +56,7 @@ Result<json> compare_states(Job& job, DiffRequest request) {
   // Even a full diff needs the response, because it tells which objects existed at the fork.
   HELIUM_ASSIGN(const json blocks, find_changed_blocks(job, request.from.state, request.to.state));
   HELIUM_TRY(write_input(job, kChangedBlocksFileName, json_text(blocks)));
+  const bool is_undo = request.purpose == DiffPurpose::kUndo;
   const auto respond = [&](const json& rows) { return match_rows(job, request.from.state, request.to.state, rows); };
   HELIUM_ASSIGN(const json summary, run_program(job,
                                                 {{"job", "diff"},
@@ -66,8 +67,8 @@ Result<json> compare_states(Job& job, DiffRequest request) {
                                                  {"full", request.is_full},
                                                  {"tables", request.tables},
                                                  {"schema_only", request.is_schema_only},
-                                                 {"for_merge", request.purpose != DiffPurpose::kView},
-                                                 {"for_undo", request.purpose == DiffPurpose::kUndo},
+                                                 {"for_merge", is_undo || request.purpose == DiffPurpose::kMerge},
+                                                 {"for_undo", is_undo || request.purpose == DiffPurpose::kRepair},
                                                  {"identities", request.identities},
                                                  {"max_file_bytes", kJobFileBytesMax}},
                                                 {&from, &to}, respond));

@@ -25,7 +25,8 @@ struct NamedState {
 // Returns "branch_id", "branch_name", "timeline_id", "lsn" and perhaps "timestamp".
 json describe_state(const state::Cluster& cluster, const NamedState& named);
 
-enum class DiffPurpose { kView, kMerge, kUndo };
+// The SQL of a diff for kRepair is a repair script (diff/schema/sql_script.h).
+enum class DiffPurpose { kView, kMerge, kUndo, kRepair };
 
 struct DiffRequest {
   NamedState from, to;  // The states must have leases.

@@ -136,4 +136,21 @@ Result<Transaction> find_transaction(const state::Cluster& cluster, const State&
   return transaction;
 }
 
+Result<Transaction> find_transaction_to_undo(const state::Cluster& cluster, const State& state, uint64_t xid) {
+  HELIUM_ASSIGN(Transaction transaction, find_transaction(cluster, state, xid));
+  const state::TimelineConfig& branch = *cluster.config.find_timeline({state.tenant, state.timeline});
+  if (!transaction.is_committed()) {
+    const std::string& status = transaction.status;
+    const char* reason = status == "aborted"       ? "was rolled back"
+                         : status == "in_progress" ? "has not committed"
+                         : status == "too_old"     ? "is older than the retained history"
+                                                   : "does not exist";
+    return fail(kInvalidRequest, fmt::format("transaction {} of branch '{}' {}", xid, branch.branch_name, reason));
+  }
+  // As for a diff, access to a branch does not grant access to the history of its parent.
+  if (transaction.after.lsn > branch.start_lsn) return transaction;
+  return fail(kInvalidRequest, fmt::format("transaction {} committed before branch '{}' was created or restored", xid,
+                                           branch.branch_name));
+}
+
 }  // namespace helium::jobs

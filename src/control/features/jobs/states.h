@@ -49,4 +49,8 @@ struct Transaction {
 // `xid` has 32 bits, as in the column xmin, or 64. A subtransaction has the commit of its top-level transaction.
 Result<Transaction> find_transaction(const state::Cluster& cluster, const State& state, uint64_t xid);
 
+// Like find_transaction(), but returns kInvalidRequest unless the transaction has committed on the state's own
+// timeline.
+Result<Transaction> find_transaction_to_undo(const state::Cluster& cluster, const State& state, uint64_t xid);
+
 }  // namespace helium::jobs

@@ -63,25 +63,9 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   return {};
 }
 
-Error explain_uncommitted(const jobs::Transaction& transaction, uint64_t xid, const std::string& branch_name) {
-  const std::string& status = transaction.status;
-  const std::string reason = status == "aborted"       ? "was rolled back"
-                             : status == "in_progress" ? "has not committed"
-                             : status == "too_old"     ? "is older than the retained history"
-                                                       : "does not exist";
-  return {.code = kInvalidRequest,
-          .message = fmt::format("transaction {} of branch '{}' {}", xid, branch_name, reason)};
-}
-
 Status plan_reversal(state::Cluster& cluster, const MergeRequest& request, uint64_t xid, Plan& plan) {
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
-  HELIUM_ASSIGN(const jobs::Transaction transaction, jobs::find_transaction(cluster, now, xid));
-  if (!transaction.is_committed()) return fail(explain_uncommitted(transaction, xid, request.target_name));
-  // As for a diff, access to a branch does not grant access to the history of its parent.
-  if (transaction.after.lsn <= cluster.config.find_timeline({now.tenant, now.timeline})->start_lsn) {
-    return fail(kInvalidRequest, fmt::format("transaction {} committed before branch '{}' was created or restored", xid,
-                                             request.target_name));
-  }
+  HELIUM_ASSIGN(const jobs::Transaction transaction, jobs::find_transaction_to_undo(cluster, now, xid));
   plan.reverted_xid = transaction.xid;
   plan.base = transaction.after;
   plan.source = transaction.before;

@@ -1,0 +1,39 @@
+// The statements with which a repair script (sql_script.h) fails instead of overwriting changes that were made after
+// state A. They use the names and types of A, and each raises an error or does nothing. The functions are pure.
+
+#pragma once
+
+#include "diff/schema/row_plan.h"
+#include "diff/schema/row_statements.h"
+
+namespace helium::diff::schema {
+
+// Returns the statements that keep other writers out of the tables that the script writes, alters or drops.
+std::string lock_repaired_tables(const Comparison& comparison, const RowPlan& plan);
+// Returns the checks that no written table has a new column, and that no dropped table or column has unknown values.
+std::string check_repaired_tables(const Comparison& comparison, const std::vector<TableWork>& tables);
+// Returns the checks that the remaining values keep their text when their columns get the types of B.
+std::string check_conversions(const Comparison& comparison);
+
+// These two surround the script's DELETE statements. The check fails if a foreign key or a trigger has made them write
+// more than `rows` rows.
+std::string begin_counting_writes();
+std::string check_write_count(uint64_t rows);
+
+// Appends the checks that rows of a table still exist with the values that they have in A. Call flush() at the end.
+class RowChecks {
+ public:
+  // `table` and `out` must outlive this object.
+  RowChecks(const DiffTable& table, std::string& out);
+  void expect(const Values& old_row, uint64_t count);
+  void flush();
+
+ private:
+  const DiffTable& table_;
+  std::string& out_;
+  std::vector<size_t> positions_;  // of the columns that A has
+  std::string rows_;
+  size_t row_count_ = 0;
+};
+
+}  // namespace helium::diff::schema
