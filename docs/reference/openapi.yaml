@@ -4343,8 +4343,10 @@ components:
               weaker_rules: {type: boolean, description: Whether it has values that later rules mask.}
               expires_at: {type: string, format: date-time, description: The time at which its branches are deleted.}
               branch_names: {type: array, items: {type: string}, description: The branches and snapshots that use it.}
+            required: [number, created_at, current, weaker_rules, branch_names]
     BranchCopy:
       type: object
+      required: [branch_id, branch_name, kind, status]
       properties:
         branch_id: {type: string, description: The new branch.}
         branch_name: {type: string, description: Its name.}
@@ -4385,6 +4387,7 @@ components:
               items: {type: string}
               description: The columns that Neon's routes have copied unchanged, because they have no rule.
             warnings: {type: array, items: {type: string}, description: What differs from the source or was left out.}
+          required: [databases, tables, rows]
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     AnonymizedStatus:

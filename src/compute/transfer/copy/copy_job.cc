@@ -290,7 +290,8 @@ class CopyJob {
   CopyProgress& progress_;
   const bool has_rows_;
   const std::string stored_key_ = job_.value("hash_key", "");
-  const KeyedHash hash_{stored_key_.empty() ? auth::random_bytes(32) : Bytes(stored_key_.begin(), stored_key_.end())};
+  const KeyedHash hash_{stored_key_.empty() ? auth::random_bytes(32)
+                                            : Bytes(as_bytes(stored_key_).begin(), as_bytes(stored_key_).end())};
   Fd source_dir_, work_dir_;
   ServerAddress source_;
   std::vector<std::string> names_, problems_, warnings_;

@@ -150,13 +150,18 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
   }
   if (other->id == branch.id) named.reject("must name another branch");
   const jobs::NamedState other_end{{call.project().id, other->id, Lsn::max()}, other->branch.id};
-  const jobs::State fork = fork_or_reject(call, other_end, request.to);
+  // After a refresh of its parent, the changes of a branch are still those since its own start.
+  const bool is_parent_refreshed =
+      !named && branch.copy_root && branch.copy_root == other->copy_root && branch.system_id != other->system_id;
+  const state::TimelineConfig& first = state::first_timeline_of(call.project(), branch);
+  const jobs::State fork = is_parent_refreshed ? jobs::State{call.project().id, first.id, first.start_lsn}
+                                               : fork_or_reject(call, other_end, request.to);
   authorize_state(call, Permission::kCopyBranch, fork);
   const state::TimelineConfig& owner =
       state::current_timeline_of(call.project(), *call.project().find_timeline(fork.timeline));
   request.from = {or_throw(jobs::lease_state(call.cluster, fork)), owner.branch.id};
   request.is_from_merge_base = true;
-  if (or_throw(merges::load_merge_records(call.cluster, fork.tenant)).empty()) return;
+  if (is_parent_refreshed || or_throw(merges::load_merge_records(call.cluster, fork.tenant)).empty()) return;
 
   // After a merge, only the databases know the base. find_diff() checks that the caller may read it.
   const control::Catalog catalog = or_throw(control::last_known_catalog(call.cluster, {fork.tenant, branch.id}));

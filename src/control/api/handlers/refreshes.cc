@@ -144,6 +144,11 @@ void maintain_refresh(control::Engine& engine, state::Cluster& cluster, const co
   // A restored state may have outdated rules and settings.
   if (backup::is_expiry_paused(cluster)) return;
   Call call{{engine, cluster, command_line_key(), {{"project", refresh.project_id}, {"branch", refresh.branch_id}}}};
+  if (control::find_branch_by_id(call.project(), refresh.branch_id) == nullptr) {
+    or_throw(cluster.update(TenantId(call.project().id), [&](state::ClusterConfig&) {
+      return control::stage_copy_cleanup(cluster, call.project());
+    }));
+  }
   call.branch();  // It throws kObjectNotFound for a deleted branch.
   start_scheduled_refresh(call);
   expire_generations(call);

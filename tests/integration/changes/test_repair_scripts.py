@@ -1,0 +1,105 @@
+"""Goal: the script of `helium undo --sql` repairs another server completely, or fails and changes nothing.
+Method: a branch and a stock PostgreSQL get the same statements. psql runs the script there, and pg_dump compares.
+"""
+
+import re
+import subprocess
+
+import pytest
+
+from harness.cluster import PG_DISTRIB_DIR, free_port_block
+from harness.stock_server import StockServer
+from request_support import run
+
+SCHEMA = r"""
+CREATE TABLE item (id serial PRIMARY KEY, name text UNIQUE, price numeric, details json);
+CREATE TABLE review (item int REFERENCES item ON DELETE CASCADE, words text);
+CREATE TABLE list (id int PRIMARY KEY); CREATE TABLE entry (list int REFERENCES list ON DELETE CASCADE);
+CREATE TABLE "odd log" (line text, amount numeric(5, 1));
+INSERT INTO item (name, price, details) VALUES ('a', 1, '{}'), (E'$check$ '' \\q\n:x', 2, NULL), ('c', 3, '[1]'), ('d', 4, NULL);
+INSERT INTO review VALUES (3, 'fine'); INSERT INTO "odd log" VALUES ('same'), ('same');
+CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO "odd log" VALUES (''updated''); RETURN NEW; END';
+CREATE TRIGGER note AFTER UPDATE ON item FOR EACH ROW EXECUTE FUNCTION note()"""
+
+
+class Production:
+    """Runs each statement on the stock server, and `both` also on the branch."""
+
+    def __init__(self, branch, server):
+        self.branch, self.server = branch, server
+        self.both(SCHEMA)
+        self.lsn, self.original = str(branch.sql("SELECT pg_current_wal_flush_lsn()")), self.dump()
+
+    def tool(self, name, *arguments, text=None):
+        return subprocess.run([PG_DISTRIB_DIR / f"v{self.server.version}" / "bin" / name, *arguments,
+                               f"host=127.0.0.1 port={self.server.pg_port} user=neondb_owner dbname=postgres"],
+                              input=text, capture_output=True, text=True, timeout=300)
+
+    def sql(self, text):
+        result = self.tool("psql", "-XqAt", "-vON_ERROR_STOP=1", text=text)
+        assert result.returncode == 0, result.stderr + text
+        return result.stdout.strip()
+
+    def both(self, text):
+        """Returns the id of the branch's transaction."""
+        self.sql(text)
+        with self.branch.connect() as connection, connection.transaction():
+            connection.execute(text)
+            return connection.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
+
+    def dump(self):
+        lines = [line for line in self.tool("pg_dump", "--inserts").stdout.splitlines() if not re.search(r"restrict |setval", line)]
+        assert lines
+        return sorted(lines)
+
+    def refuses(self, script, change, reversal, words):
+        self.sql(change)
+        before, result = self.dump(), self.tool("psql", "-X", text=script)
+        assert result.returncode != 0 and words in result.stderr and self.dump() == before, (change, result.stderr)
+        self.sql(reversal)
+
+
+@pytest.fixture
+def production(api, temp_dir):
+    branch = api.project()
+    with StockServer(temp_dir / "stock", free_port_block(), branch.get()["pg_version"], user="neondb_owner").initdb() as server:
+        yield Production(branch, server)
+
+
+def test_the_script_of_a_transaction_overwrites_no_later_change(api, production):
+    xid = production.both("UPDATE item SET price = 0 WHERE id < 3; DELETE FROM item WHERE id = 3; INSERT INTO list VALUES (1);"
+                          "SELECT setval('item_id_seq', 100)")
+    api("DELETE", production.branch.endpoint)
+    script = run(production.branch, "undo", "transaction", xid, "--sql").stdout
+    assert api("GET", f"{production.branch.project}/merge_requests?state=all")["merge_requests"] == []
+
+    quiet = "SET session_replication_role = replica; "
+    for change, reversal, words in (
+            (quiet + "UPDATE item SET price = 9 WHERE id = 2", quiet + "UPDATE item SET price = 0 WHERE id = 2", "item has changed"),
+            ("DELETE FROM list", "INSERT INTO list VALUES (1)", "list has changed"),
+            ('DELETE FROM "odd log" WHERE ctid = \'(0,3)\'', "INSERT INTO \"odd log\" VALUES ('updated')", 'log" has changed'),
+            ("INSERT INTO item VALUES (3)", "DELETE FROM item WHERE id = 3", "duplicate key"),
+            ("INSERT INTO entry VALUES (1)", "DELETE FROM entry", "refer to the deleted"),
+            ("ALTER TABLE list ADD title text", "ALTER TABLE list DROP title", "does not know")):
+        production.refuses(script, change, reversal, words)
+
+    production.sql("INSERT INTO item (name) VALUES ('later')")
+    production.sql(script)
+    assert production.sql("DELETE FROM item WHERE name = 'later' RETURNING id, nextval('item_id_seq')") == "101|102"
+    assert production.dump() == production.original
+    production.refuses(script, "", "", "has changed")
+
+
+@pytest.mark.long
+def test_the_script_of_tables_undoes_schema_changes_without_losing_later_values(production):
+    production.both("""DROP TABLE review; TRUNCATE item RESTART IDENTITY; CREATE TABLE added AS SELECT 1 AS n;
+                       ALTER TABLE "odd log" ADD extra int, ALTER amount TYPE numeric(9, 4); INSERT INTO list VALUES (7)""")
+    script = run(production.branch, "undo", "table", "item", "review", "added", '"odd log"', "--to", production.lsn, "--sql").stdout
+    for change, reversal, words in (
+            ("INSERT INTO added VALUES (2)", "DELETE FROM added WHERE n = 2", "would be dropped"),
+            ('UPDATE "odd log" SET extra = 1', 'UPDATE "odd log" SET extra = NULL', "it has values"),
+            ('UPDATE "odd log" SET amount = 1.2345', 'UPDATE "odd log" SET amount = NULL', "would change with the type")):
+        production.refuses(script, change, reversal, words)
+    production.sql(script)
+    assert production.sql("DELETE FROM list RETURNING id, nextval('item_id_seq') > 4") == "7|t"
+    assert production.dump() == production.original
