@@ -2,9 +2,10 @@
 
 import { type UseQueryOptions, useInfiniteQuery, useQuery } from '@tanstack/react-query';
 import { request, withQuery } from './client';
-import type { Branch, Endpoint, Project, SqlAccess } from './types';
+import type { Branch, Copy, Endpoint, Project, SqlAccess } from './types';
 
 export const REFRESH_MS = 10_000;
+const PROGRESS_MS = 700;
 
 export const branchPath = (branch: Branch) => `projects/${branch.project_id}/branches/${branch.id}`;
 export const endpointPath = (endpoint: Endpoint) => `projects/${endpoint.project_id}/endpoints/${endpoint.id}`;
@@ -60,3 +61,12 @@ export function useEndpoints(projectId: string) {
 }
 
 export const useSqlAccess = (branch: Branch) => useApi<SqlAccess>(`${branchPath(branch)}/sql_access`);
+
+/** The schema-only and anonymized branches. The list is read more often while a copy runs. */
+export function useCopies(projectId: string) {
+  return useApi<{ copies: Copy[] }>(`projects/${projectId}/branch_copies`, {
+    staleTime: 0,
+    refetchInterval: ({ state }) =>
+      state.data?.copies.some(({ status }) => status === 'running') ? PROGRESS_MS : REFRESH_MS,
+  });
+}

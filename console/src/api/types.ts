@@ -20,3 +20,4 @@ export type SqlAccess = ResponseOf<'/projects/{project_id}/branches/{branch_id}/
 export type Address = NonNullable<SqlAccess['connection']>;
 export type History = ResponseOf<'/projects/{project_id}/branches/{branch_id}/history'>;
 export type UsagePage = ResponseOf<'/organizations/{org_id}/usage'>;
+export type Copy = Schemas['BranchCopy'];

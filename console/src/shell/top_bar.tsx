@@ -10,6 +10,7 @@ import { Picker } from '../ui/picker';
 import { navigate, setParameters } from '../ui/url';
 import { useScope } from './scope';
 import type { Screen } from './screens';
+import { MarkTag } from './branch_marks';
 
 const options = (items: { id: string; name: string }[]) => items.map(({ id, name }) => ({ value: id, label: name }));
 
@@ -59,6 +60,7 @@ export function TopBar({ screen }: { screen?: Screen }) {
           Protected
         </Tag>
       )}
+      {project && branch && <MarkTag branch={branch} />}
       <div className="grow" />
       {project && branch && <PrimaryStatus branch={branch} />}
       {project && branch && isMember && (

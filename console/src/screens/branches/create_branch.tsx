@@ -7,6 +7,7 @@ import { useScope } from '../../shell/scope';
 import { type Fields, FormDialog, notify } from '../../ui/dialogs';
 import { DAY, HOUR, formatCount, formatTime, isoTime } from '../../ui/format';
 import { navigate, setParameters } from '../../ui/url';
+import { FREQUENCIES, scheduleOf } from '../masking/refresh';
 
 /** The value of a choice is a lifetime in milliseconds. */
 export const LIFETIMES = [
@@ -61,6 +62,7 @@ export function CreateBranchDialog(props: { parent: Branch; moment?: number; con
       source_project_id: parent.project_id,
       source_branch_id: parent.id,
       source_timestamp: moment && isoTime(moment),
+      refresh: fields('refresh') ? { schedule: scheduleOf(fields('refresh')) } : undefined,
       expires_at: expiryOf(fields('lifetime')),
       endpoints: [{ type: 'read_write' }],
     });
@@ -97,11 +99,19 @@ export function CreateBranchDialog(props: { parent: Branch; moment?: number; con
         />
         <NativeSelect name="lifetime" label="Delete automatically" data={LIFETIMES} />
       </div>
-      {contents === 'all' && !moment && canChange(parent) && (
+      {contents === 'all' && !moment && !parent.has_source && canChange(parent) && (
         <Checkbox
           name="reserve"
           label="Reserve ids for a later merge"
           description={`Each sequence of ${parent.name} skips ${formatCount(RESERVED_IDS)} values, which only this branch uses.`}
+        />
+      )}
+      {contents === 'anonymized' && !moment && (
+        <NativeSelect
+          name="refresh"
+          label="Refresh"
+          description="A branch that refreshes is read-only. Create branches of it to write."
+          data={[{ value: '', label: 'Never' }, ...FREQUENCIES]}
         />
       )}
       {contents !== 'all' && projects && (

@@ -9,6 +9,7 @@ import { DAY, MINUTE, formatRelative, formatTime } from '../../ui/format';
 import { Tag } from '../../ui/layout';
 import { endpointState } from '../project/endpoint_status';
 import { type Lane, type TimeRange, positionOf, ticks } from './graph_layout';
+import { MarkIcon, useBranchMarks } from '../../shell/branch_marks';
 
 const LANE_HEIGHT = 40;
 const INDENT_LEVELS_MAX = 6;
@@ -35,6 +36,7 @@ function tickLabel(time: number, step: number) {
 }
 
 export function Graph({ lanes, primaries, range, selected, moment, onSelect }: Props) {
+  const markOf = useBranchMarks();
   const scroller = useRef<HTMLDivElement>(null);
   const { ref: axis, width } = useElementSize();
   const list = useVirtualizer({
@@ -146,6 +148,7 @@ export function Graph({ lanes, primaries, range, selected, moment, onSelect }: P
                   {branch.protected && (
                     <Shield role="img" aria-label="Protected" aria-hidden={false} color="var(--warn)" />
                   )}
+                  <MarkIcon mark={markOf(branch)} />
                   {branch.expires_at && <Tag tone="warn">Expires {formatRelative(branch.expires_at)}</Tag>}
                 </span>
                 <span className="track" />

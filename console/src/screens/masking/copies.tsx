@@ -1,33 +1,16 @@
 import { Button } from '@mantine/core';
 import { VenetianMask } from 'lucide-react';
 import { Link } from 'wouter';
-import type { Progress } from '../../api/changes';
 import { change } from '../../api/client';
-import { REFRESH_MS, useApi } from '../../api/queries';
+import { useApi, useCopies } from '../../api/queries';
+import type { Copy } from '../../api/types';
 import { branchUrl, useProjectScope } from '../../shell/scope';
 import { Dialog, openDialog } from '../../ui/dialogs';
 import { capitalize, formatCount } from '../../ui/format';
 import { Ago, Card, CodeBlock, List, Meter, Note, Stats, Status } from '../../ui/layout';
 import { ActionButton, Empty, Loaded } from '../../ui/states';
-
-interface Copy {
-  branch_id: string;
-  branch_name: string;
-  kind: 'anonymized' | 'schema_only';
-  source_branch_name: string;
-  status: keyof typeof TONES;
-  progress?: Progress;
-  error?: { message: string };
-  report?: {
-    databases: number;
-    tables: number;
-    rows: number;
-    masked_columns?: { column: string; kind: string }[];
-    kept_without_rule?: string[];
-    warnings?: string[];
-  };
-  created_at: string;
-}
+import { currentGeneration } from '../../shell/branch_marks';
+import { RefreshCard } from './refresh';
 
 const TONES = {
   running: 'info',
@@ -36,19 +19,15 @@ const TONES = {
   canceled: 'neutral',
   initialized: 'neutral',
 } as const;
-const POLL_MS = 700;
 
 export function Copies() {
   const { project, branches } = useProjectScope();
   const path = `projects/${project.id}/branch_copies`;
-  const query = useApi<{ copies: Copy[] }>(path, {
-    staleTime: 0,
-    refetchInterval: ({ state }) =>
-      state.data?.copies.some(({ status }) => status === 'running') ? POLL_MS : REFRESH_MS,
-  });
+  const query = useCopies(project.id);
 
   function name(copy: Copy) {
-    const branch = copy.status === 'finished' && branches.find(({ id }) => id === copy.branch_id);
+    const branch =
+      (copy.status === 'finished' || currentGeneration(copy)) && branches.find(({ id }) => id === copy.branch_id);
     return (
       <span className="strong">
         {branch ? <Link href={branchUrl(branch, 'tables')}>{branch.name}</Link> : copy.branch_name}
@@ -97,7 +76,7 @@ export function Copies() {
                   columns={[
                     { title: 'Branch', cell: name },
                     { title: 'Data', cell: ({ kind }) => (kind === 'anonymized' ? 'Anonymized' : 'Schema only') },
-                    { title: 'Source', cell: (copy) => copy.source_branch_name },
+                    { title: 'Copied from', cell: (copy) => copy.source_branch_name },
                     { title: 'State', cell: state },
                     { title: 'Started', right: true, cell: (copy) => <Ago time={copy.created_at} /> },
                   ]}
@@ -107,6 +86,10 @@ export function Copies() {
             }
           </Loaded>
         </Card>
+        {query.data?.copies.map((copy) => {
+          const branch = branches.find(({ id }) => id === copy.branch_id);
+          return branch && currentGeneration(copy) && <RefreshCard key={branch.id} branch={branch} copy={copy} />;
+        })}
       </div>
     </div>
   );
