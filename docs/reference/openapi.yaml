@@ -5010,6 +5010,7 @@ components:
         accepted_risks: {type: array, items: {type: string}, description: Ids of problems with the level `risk`.}
     SourceProblem:
       type: object
+      required: [id, level, message]
       properties:
         id: {type: string}
         level: {type: string, enum: [note, warning, risk, blocker]}
@@ -5017,6 +5018,7 @@ components:
         fix: {type: string, description: SQL to run on the source. It may be empty.}
     SourceCheck:
       type: object
+      required: [mode, problems]
       properties:
         mode: {type: string, enum: [physical, logical]}
         address: {type: string}
@@ -5027,6 +5029,7 @@ components:
         can_follow: {type: boolean, description: There is no blocker and all risks are accepted.}
     Source:
       type: object
+      required: [branch_id, mode, state]
       properties:
         branch_id: {type: string}
         mode: {type: string, enum: [physical, logical]}

@@ -55,24 +55,29 @@ export async function request<T>(method: Method, path: string, body?: unknown): 
   );
 }
 
+/** Throws the error of an operation that fails. */
+export async function waitForOperations(operations: Operation[]) {
+  for (let operation of operations) {
+    while (operation.status === 'running') {
+      await new Promise((resolve) => setTimeout(resolve, OPERATION_POLL_MS));
+      const operationPath = `projects/${operation.project_id}/operations/${operation.id}`;
+      // The operations of a deleted project are not visible.
+      const polled = await request<{ operation: Operation }>('GET', operationPath).catch((error: ApiError) => {
+        if (error.status !== 404) throw error;
+      });
+      if (!polled) break;
+      operation = polled.operation;
+    }
+    if (operation.status === 'failed') throw new Error(operation.error ?? `The operation ${operation.action} failed.`);
+  }
+}
+
 /** Sends a change, waits for its operations, and reloads what the screen shows. */
 export async function change<T = unknown>(method: Method, path: string, body?: unknown): Promise<T> {
   try {
     const response = await request<(T & { operations?: Operation[] }) | undefined>(method, path, body);
-    for (let operation of response?.operations ?? []) {
-      while (operation.status === 'running') {
-        await new Promise((resolve) => setTimeout(resolve, OPERATION_POLL_MS));
-        const operationPath = `projects/${operation.project_id}/operations/${operation.id}`;
-        // The operations of a deleted project are not visible.
-        const polled = await request<{ operation: Operation }>('GET', operationPath).catch((error: ApiError) => {
-          if (error.status !== 404) throw error;
-        });
-        if (!polled) break;
-        operation = polled.operation;
-      }
-      if (operation.status === 'failed')
-        throw new Error(operation.error ?? `The operation ${operation.action} failed.`);
-    }
+
+    await waitForOperations(response?.operations ?? []);
     return response as T;
   } finally {
     await queryClient.invalidateQueries({ queryKey: ['api'] });

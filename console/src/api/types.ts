@@ -21,3 +21,5 @@ export type Address = NonNullable<SqlAccess['connection']>;
 export type History = ResponseOf<'/projects/{project_id}/branches/{branch_id}/history'>;
 export type UsagePage = ResponseOf<'/organizations/{org_id}/usage'>;
 export type Copy = Schemas['BranchCopy'];
+export type Source = Schemas['Source'];
+export type SourceProblem = Schemas['SourceProblem'];

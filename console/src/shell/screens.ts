@@ -16,6 +16,7 @@ import {
   ListChecks,
   LogIn,
   type LucideIcon,
+  RadioTower,
   ScrollText,
   Server,
   Settings,
@@ -63,6 +64,7 @@ export const SCREENS: Screen[] = [
     () => import('../screens/merges/merge_requests'),
   ),
   screen('Project', 'monitoring', 'Monitoring', Activity, () => import('../screens/monitoring/monitoring')),
+  screen('Manage', 'source', 'Source', RadioTower, () => import('../screens/sources/source')),
   screen('Manage', 'endpoints', 'Endpoints', Cpu, () => import('../screens/project/endpoints')),
   screen('Manage', 'databases', 'Roles and databases', Database, () => import('../screens/project/databases')),
   screen('Manage', 'masking', 'Masking', VenetianMask, () => import('../screens/masking/masking')),
@@ -77,6 +79,7 @@ export const SCREENS: Screen[] = [
     needsAdmin: true,
   },
   screen('Organization', '', 'Projects', LayoutGrid, () => import('../screens/projects/projects')),
+  screen('Organization', 'follow', 'Follow a database', RadioTower, () => import('../screens/sources/follow')),
   screen('Organization', 'usage', 'Usage', Gauge, () => import('../screens/projects/usage')),
   screen('Organization', 'members', 'Members', Users, () => import('../screens/people/members')),
   {
@@ -105,7 +108,11 @@ export function reachableScreens(scope: Scope) {
   // The SQL editor and the table editor pass their database and role to each other.
   const { database, role } = Object.fromEntries(new URLSearchParams(location.search));
   const parametersOf = ({ path }: Screen) => (path === 'sql' || path === 'tables' ? { database, role } : {});
-  return SCREENS.filter((screen) => isAllowed(screen, scope) && (branch || !isProjectScreen(screen))).map((screen) => ({
+  const applies = (screen: Screen) =>
+    screen.path === 'source'
+      ? branch && scope.branches.some((each) => each.has_source)
+      : branch || !isProjectScreen(screen);
+  return SCREENS.filter((screen) => isAllowed(screen, scope) && applies(screen)).map((screen) => ({
     ...screen,
     url: isProjectScreen(screen) ? branchUrl(branch!, screen.path, parametersOf(screen)) : `/${screen.path}${query}`,
   }));

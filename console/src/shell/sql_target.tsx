@@ -31,7 +31,7 @@ export function WithSqlTarget({ children }: { children(target: Target, access: S
 
   function content(access: SqlAccess) {
     if (access.access === 'none') return <ViewerNotice />;
-    if (!access.connection) {
+    if (!access.connection && !branch.has_source) {
       const create = () =>
         change('POST', `projects/${branch.project_id}/endpoints`, {
           endpoint: { branch_id: branch.id, type: 'read_write' },

@@ -11,6 +11,7 @@ import { navigate, setParameters } from '../ui/url';
 import { useScope } from './scope';
 import type { Screen } from './screens';
 import { MarkTag } from './branch_marks';
+import { FollowedBranchState } from '../screens/sources/status';
 
 const options = (items: { id: string; name: string }[]) => items.map(({ id, name }) => ({ value: id, label: name }));
 
@@ -62,7 +63,15 @@ export function TopBar({ screen }: { screen?: Screen }) {
       )}
       {project && branch && <MarkTag branch={branch} />}
       <div className="grow" />
-      {project && branch && <PrimaryStatus branch={branch} />}
+      {project &&
+        branch &&
+        (branch.has_source ? (
+          <span className="dim small">
+            <FollowedBranchState branch={branch} />
+          </span>
+        ) : (
+          <PrimaryStatus branch={branch} />
+        ))}
       {project && branch && isMember && (
         <Button ml="sm" leftSection={<Plug />} onClick={openConnectDialog}>
           Connect

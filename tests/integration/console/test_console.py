@@ -7,6 +7,7 @@ import pytest
 
 from harness.cluster import BIN, ROOT
 from harness.control_plane import ControlPlaneCluster
+from harness.sources import own_api, servers  # noqa: F401
 
 
 def node_modules(directory):
@@ -58,3 +59,10 @@ def test_screenshots_of_every_screen_in_both_themes(make_cluster_of):
     cluster = make_cluster_of(ControlPlaneCluster)
     run_script(cluster, "example_data.mjs")
     run_script(cluster, "screenshots.mjs", ROOT / "build" / "screenshots")
+
+
+@pytest.mark.long
+def test_a_source_is_followed_and_masked_in_the_browser(own_api, servers):  # noqa: F811
+    source = servers.primary()
+    source.configure(max_slot_wal_keep_size=-1)
+    run_script(own_api.cluster, "sources.mjs", source.url(), source.dsn(), ROOT / "build" / "screenshots")

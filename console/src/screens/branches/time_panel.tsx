@@ -140,7 +140,7 @@ export function TimePanel({ range, moment, setMoment, zoomIn }: Props) {
             >
               {at || !parent ? 'Diff to now' : 'Show its changes'}
             </ActionButton>
-            {canChange(branch) && (
+            {canChange(branch) && !branch.has_source && (
               <Button
                 color="red"
                 leftSection={<RotateCcw />}

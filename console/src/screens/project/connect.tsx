@@ -12,10 +12,12 @@ import { CodeBlock, Tabs } from '../../ui/layout';
 import { Picker } from '../../ui/picker';
 import { ActionButton, Empty, Loaded } from '../../ui/states';
 import { CLIENTS, type Client, addressOf, snippetsFor } from './connection_strings';
+import { FollowedBranchNotice } from '../sources/status';
 
 export function Connect() {
   const { branch } = useProjectScope();
   function content(access: SqlAccess) {
+    if (branch.has_source) return <FollowedBranchNotice branch={branch} />;
     if (!access.connection)
       return (
         <Empty icon={Cpu} title="This branch has no endpoint">

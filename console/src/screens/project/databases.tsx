@@ -27,7 +27,11 @@ export default function DatabasesScreen() {
     <Page
       narrow
       title="Roles and databases"
-      description={`Changes apply only to the branch ${branch.name}, and wake its endpoint.`}
+      description={
+        branch.has_source
+          ? 'They come from an outside server, so you cannot change them here.'
+          : `Changes apply only to the branch ${branch.name}, and wake its endpoint.`
+      }
     >
       <Roles />
       <Databases />
@@ -88,7 +92,8 @@ function Roles() {
     <Card
       title="Roles"
       actions={
-        canChange(branch) && (
+        canChange(branch) &&
+        !branch.has_source && (
           <Button leftSection={<Plus />} onClick={create}>
             New role
           </Button>
@@ -114,7 +119,8 @@ function Roles() {
                 { title: 'Created', cell: (role) => <Ago time={role.created_at} /> },
               ]}
               actions={({ name, authentication_method }) =>
-                canChange(branch) && (
+                canChange(branch) &&
+                !branch.has_source && (
                   <MoreMenu label={`Actions for the role ${name}`}>
                     {authentication_method === 'password' && (
                       <Menu.Item leftSection={<Eye />} onClick={() => reveal(name)}>
@@ -191,7 +197,8 @@ function Databases() {
     <Card
       title="Databases"
       actions={
-        canChange(branch) && (
+        canChange(branch) &&
+        !branch.has_source && (
           <Button leftSection={<Plus />} onClick={() => edit()}>
             New database
           </Button>
@@ -214,7 +221,8 @@ function Databases() {
                 { title: 'Created', cell: (database) => <Ago time={database.created_at} /> },
               ]}
               actions={(database) =>
-                canChange(branch) && (
+                canChange(branch) &&
+                !branch.has_source && (
                   <MoreMenu label={`Actions for the database ${database.name}`}>
                     <Menu.Item leftSection={<Pencil />} onClick={() => edit(database)}>
                       Change the name or owner

@@ -25,7 +25,8 @@ export default function EndpointsScreen() {
       title="Endpoints"
       description="An endpoint runs PostgreSQL for a branch. It suspends when idle, and a connection wakes it."
       actions={
-        canChange(branch) && (
+        canChange(branch) &&
+        !branch.has_source && (
           <Button
             variant="filled"
             leftSection={<Plus />}

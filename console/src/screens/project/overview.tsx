@@ -55,18 +55,22 @@ export default function OverviewScreen() {
           </div>
         </Card>
       )}
-      <Card
-        title={`Endpoints of ${branch.name}`}
-        actions={
-          <Button variant="subtle" component={Link} href={branchUrl(branch, 'endpoints')}>
-            All endpoints
-          </Button>
-        }
-      >
-        <Loaded query={endpoints}>
-          {(data) => <EndpointList endpoints={data.endpoints.filter((endpoint) => endpoint.branch_id === branch.id)} />}
-        </Loaded>
-      </Card>
+      {!branch.has_source && (
+        <Card
+          title={`Endpoints of ${branch.name}`}
+          actions={
+            <Button variant="subtle" component={Link} href={branchUrl(branch, 'endpoints')}>
+              All endpoints
+            </Button>
+          }
+        >
+          <Loaded query={endpoints}>
+            {(data) => (
+              <EndpointList endpoints={data.endpoints.filter((endpoint) => endpoint.branch_id === branch.id)} />
+            )}
+          </Loaded>
+        </Card>
+      )}
       <Storage />
     </Page>
   );
