@@ -28,10 +28,10 @@ LOWEST_ROLE = {
     "viewer": r"(POST|DELETE) /api_keys.*|POST /console/sign_out|(PATCH|POST) /users/me.*",
     "member": r"GET .*/(reveal_password|connection_uri|schema|masking_rules|masking_columns|sessions|slow_queries)"
               r"|GET .*/(compare_schema|diffs/.*|row_histories/.*|merge_requests/.*|merge_rules)",
-    "admin": r".*/webhooks.*|.*/approve|PUT .*/merge_rules"
+    "admin": r".*/webhooks.*|.*/approve|PUT .*/merge_rules|(PATCH|DELETE) .*/source|.*/source/cutover"
              r"|(PATCH|DELETE) /projects/{project_id}|POST /projects/{project_id}/recover|.*/logs/(query|.*/values)|.*/enable"
              r"|PATCH /organizations/{org_id}|.* /organizations/{org_id}/(members/.*|invitations.*|audit_log|api_keys.*)",
-    "operator": r".* /(cluster|sso|audit_log|organizations|users|users/{user_id})|DELETE /organizations/{org_id}|.*/editor_role",
+    "operator": r".* /(cluster|sso|audit_log|organizations|users|users/{user_id})|DELETE /organizations/{org_id}|.*/editor_role|DELETE /sources/.*",
 }
 
 

@@ -143,9 +143,9 @@ void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& s
 }
 
 void add_source(Call& call) {
+  choose_organization(call, call.body["project"]["org_id"]);
   const Input project = call.body["project"].required();
   project.check_known_fields({"name", "org_id", "history_retention_seconds"});
-  choose_organization(call, project["org_id"]);
   wire::SourceOptions options = read_source_options(call.body["source"].required());
   const wire::SourceCheck check = examine_source(call, {options});
   reject_unless_followable(check, options);
