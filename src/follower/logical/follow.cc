@@ -1,0 +1,286 @@
+#include "follower/logical/follow.h"
+
+#include <ctime>
+#include <thread>
+#include <fmt/format.h>
+#include "common/base/log.h"
+#include "follower/logical/applier.h"
+#include "follower/logical/preflight.h"
+#include "follower/logical/publication.h"
+#include "follower/logical/sequences.h"
+#include "follower/logical/sync.h"
+#include "follower/logical/watch.h"
+
+namespace helium::follower::logical {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr int64_t kVerificationIntervalSeconds = 24 * 3600;
+constexpr Clock::duration kBatchTime = 250ms, kIdleTime = 1s, kIdleCommitTime = 10s, kStaleCopyTime = 20s;
+// After work that loads the source, the follower waits this many times as long before it repeats that work.
+constexpr int kPauseFactor = 10;
+
+// $1 has the ids of the received transactions, which are counted if the query does not see them yet. A commit is in the
+// WAL before it becomes visible, for example while it waits for a synchronous standby.
+constexpr const char* kPollSource = R"(
+  PREPARE poll (bigint[]) AS SELECT (extract(epoch FROM now()) * 1000)::bigint, pg_current_wal_flush_lsn(), pg_postmaster_start_time(),
+    (SELECT count(*) FROM pg_current_snapshot() s, CAST(pg_snapshot_xmax(s)::text AS bigint) next, unnest($1) x
+     WHERE NOT pg_visible_in_snapshot((next + (x - next)::bit(32)::int)::text::xid8, s)), )";
+
+struct SourceMoment {
+  int64_t time = 0;  // In Unix milliseconds.
+  Lsn lsn;
+  std::string server_start, schema_version;
+};
+
+class LogicalFollower {
+ public:
+  explicit LogicalFollower(Context& context) : context_(context), state_(context.state) {}
+
+  // Returns without an error when the options have changed.
+  Status run() {
+    HELIUM_TRY(connect());
+    for (bool needs_sync = false;; needs_sync = true) {
+      const wire::SourceOrder order = *context_.exchange.order();
+      if (order.options != context_.order.options) return {};
+      context_.order = order;
+      HELIUM_ASSIGN(const bool has_slot, has_usable_slot(context_));
+      context_.must_disconnect = false;
+      HELIUM_TRY(check_health(context_.exchange, order, !has_slot));
+      HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+      // After a restart, the server may have another history, as when it was restored from a disk snapshot.
+      const bool verifies = now.server_start != state_.server_start || is_verification_due();
+      if (needs_sync || !has_slot || verifies || now.schema_version != state_.schema_version || has_request(order))
+        HELIUM_TRY(run_sync({.has_slot = has_slot, .verifies = verifies}, now));
+      HELIUM_TRY(follow_until_sync());
+      context_.stream.close();
+      HELIUM_TRY(context_.target->execute("ROLLBACK"));
+    }
+  }
+
+  // Returns how long to wait after an error. A sync that keeps failing must not load the source all the time.
+  Clock::duration take_retry_delay() { return std::max<Clock::duration>(std::exchange(failed_sync_time_, {}), 500ms); }
+
+ private:
+  Status connect() {
+    context_.order = *context_.exchange.order();
+    HELIUM_ASSIGN(context_.source, open_source(context_.order.options));
+    Session& source = *context_.source;
+    if (!context_.order.system_id.empty()) {
+      HELIUM_ASSIGN(SourceConnection replication,
+                    SourceConnection::open(context_.order.options, {{"replication", "database"}}));
+      HELIUM_ASSIGN(const auto system, replication.query_row("IDENTIFY_SYSTEM", 1));
+      if (system[0] != context_.order.system_id)
+        return fail(ErrorCode::kInvalid, "the source's address leads to another PostgreSQL cluster");
+    }
+    HELIUM_TRY(source.execute(kPollSource + schema_version_sql()));
+    HELIUM_ASSIGN(context_.target, open_target(source, context_.admin));
+    HELIUM_ASSIGN(state_, read_state(*context_.target));
+    return create_publication(source, context_.order.slot);
+  }
+
+  bool has_request(const wire::SourceOrder& order) const {
+    return order.sync_request != 0 && order.sync_request != completed_request_;
+  }
+
+  bool is_verification_due() const { return std::time(nullptr) > state_.verified_at + kVerificationIntervalSeconds; }
+
+  Result<SourceMoment> poll_source(const std::string& xids) {
+    for (const auto deadline = Clock::now() + 30s; Clock::now() < deadline; std::this_thread::sleep_for(20ms)) {
+      HELIUM_ASSIGN(const Row row, context_.source->query_one("EXECUTE poll('{" + xids + "}')"));
+      HELIUM_ASSIGN(const Lsn lsn, parse_lsn(row.text(1)));
+      if (row.number(3) == 0) return SourceMoment{row.number(0), lsn, row.text(2), row.text(4)};
+    }
+    return fail(ErrorCode::kTimeout, "a commit on the source is waiting for a synchronous standby");
+  }
+
+  Status run_sync(SyncOptions options, const SourceMoment& start) {
+    const wire::SourceOrder& order = context_.order;
+    const bool is_requested = has_request(order);
+    options.is_final = is_requested && order.is_final_sync;
+    options.verifies |= is_requested && !order.is_final_sync;
+    const bool has_lost_slot = !options.has_slot && state_.position.is_valid();
+    if (has_lost_slot && Clock::now() < next_new_slot_)
+      return fail(ErrorCode::kUnavailable,
+                  "the replication slot was lost again. Raise max_slot_wal_keep_size on the source");
+    if (has_lost_slot) log::info("the replication slot is lost, so all tables are compared");
+    if (!state_.position.is_valid())
+      context_.exchange.update([](wire::SourceReport& report) { report.state = wire::FollowerState::kCopying; });
+    // The snapshot has every commit only if nobody could write before it was taken.
+    if (options.is_final) {
+      HELIUM_ASSIGN(const Problems writers, find_writers(*context_.source));
+      if (!writers.empty()) return complete_request(writers);
+    }
+
+    const auto started_at = Clock::now();
+    Status done = sync(context_, options);
+    // Only kInvalid means that a retry would fail too.
+    if (!done && (!context_.source->last_error().sqlstate.empty() ||
+                  (!context_.target->last_error().sqlstate.empty() && !was_rejected(*context_.target))))
+      done.error().code = ErrorCode::kUnavailable;
+    const Clock::duration time = Clock::now() - started_at;
+    if (!done) failed_sync_time_ = done.error().code == ErrorCode::kInvalid ? time * kPauseFactor : time;
+    HELIUM_TRY(done);
+    const bool has_read_everything = options.verifies || !options.has_slot;
+    next_stale_copy_ =
+        Clock::now() + (has_read_everything ? kStaleCopyTime : std::max(kStaleCopyTime, time * kPauseFactor));
+    if (has_lost_slot) next_new_slot_ = Clock::now() + time * kPauseFactor;
+    complete_until_ = start.time;
+    HELIUM_ASSIGN(const Problems writers, options.is_final ? find_writers(*context_.source) : Problems());
+    return is_requested ? complete_request(writers) : Status();
+  }
+
+  Status complete_request(const Problems& writers) {
+    HELIUM_ASSIGN(written_rows_, count_written_rows(*context_.source));
+    cutover_problems_ = writers;
+    completed_request_ = context_.order.sync_request;
+    return {};
+  }
+
+  void report_problems(Problems problems) {
+    for (wire::SourceProblem& problem : problems) problem.level = wire::ProblemLevel::kWarning;
+    const auto add = [&](const char* id, const char* text, const std::string& names) {
+      if (!names.empty()) problems.push_back({id, wire::ProblemLevel::kWarning, text + names + "."});
+    };
+    add("omitted_objects",
+        "These objects are left out, because they need a superuser or a missing extension: ", state_.omitted);
+    add("different_objects", "The definitions of these objects differ from those on the source: ", state_.different);
+    add("repaired_tables",
+        "The last verification found other rows than on the source, and copied these tables again: ", state_.repaired);
+    context_.exchange.update([&](wire::SourceReport& report) {
+      std::erase_if(report.problems, std::not_fn(is_health_problem));
+      for (const wire::SourceProblem& each : problems) report.problems.push_back(each);
+      report.written_rows = written_rows_;
+      report.cutover_problems = cutover_problems_;
+      report.completed_sync = completed_request_;
+    });
+  }
+
+  void report_position(Lsn position) {
+    context_.exchange.update([&](wire::SourceReport& report) {
+      report.state = wire::FollowerState::kFollowing;
+      report.error.clear();
+      report.commit_lsn = position;
+      report.source_lsn = std::max(report.source_lsn, position);
+      report.complete_until = std::max(report.complete_until, complete_until_);
+    });
+  }
+
+  bool is_interrupted() const {
+    const wire::SourceOrder order = *context_.exchange.order();
+    return context_.must_disconnect || order.options != context_.order.options || has_request(order);
+  }
+
+  // Returns when a sync is needed. The target may then have changes that must not be committed.
+  Status follow_until_sync() {
+    HELIUM_ASSIGN(const Catalog catalog, stored_catalog(state_));
+    const Tables tables = followed_tables(state_.tables, catalog);
+    Sequences sequences;
+    HELIUM_TRY(sequences.find(*context_.source, catalog));
+    report_problems(table_problems(tables, sequences.unreadable(), context_.order.options));
+    HELIUM_ASSIGN(const wire::SourceCatalog roles, read_roles_and_database(*context_.target));
+    context_.exchange.update([&](wire::SourceReport& report) { report.catalog = roles; });
+    report_position(state_.position);
+    Applier applier(*context_.target);
+    bool has_stale_table = false;
+    for (const auto& [oid, table] : tables) {
+      if (!table.membership.empty()) applier.entries()[oid] = {&table};
+      has_stale_table |= table.membership.empty() && table.is_readable;
+    }
+    const bool is_streaming = !has_stale_table || accepts(context_.order.options, kStaleTables);
+    if (is_streaming) HELIUM_TRY(open_stream(context_));
+    while (!is_interrupted() && !is_verification_due() && !(has_stale_table && Clock::now() > next_stale_copy_)) {
+      HELIUM_ASSIGN(const bool has_same_schema, is_streaming ? apply_batch(applier, sequences) : wait_and_poll());
+      if (!has_same_schema) break;
+    }
+    return {};
+  }
+
+  Result<bool> wait_and_poll() {
+    std::this_thread::sleep_for(kIdleTime);
+    HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+    return now.schema_version == state_.schema_version;
+  }
+
+  // Applies whole transactions for a short time. It commits them only if the source's schema is unchanged after them,
+  // and otherwise returns false.
+  Result<bool> apply_batch(Applier& applier, Sequences& sequences) {
+    Stream& stream = context_.stream;
+    Session& target = *context_.target;
+    std::string xids;
+    int64_t commit_time = 0;
+    const auto started_at = Clock::now();
+    while (stream.is_in_transaction() ||
+           Clock::now() - started_at < std::max(xids.empty() ? kIdleTime : kBatchTime, poll_pause_)) {
+      HELIUM_ASSIGN(Message message, stream.next());
+      if (message.kind == Message::kBegin) {
+        if (xids.empty()) HELIUM_TRY(target.execute("BEGIN"));
+        add_item(xids, std::to_string(message.xid));
+      }
+      if (message.kind == Message::kCommit) commit_time = message.commit_time;
+      HELIUM_TRY(applier.take(message));
+      if (applier.has_failed_table() || (xids.empty() && is_interrupted())) return false;
+    }
+    const auto polled_at = Clock::now();
+    const Result<std::string> sequence_values = sequences.read_changes(*context_.source);
+    HELIUM_ASSIGN(const SourceMoment now, poll_source(xids));
+    poll_pause_ = std::min<Clock::duration>((Clock::now() - polled_at) * kPauseFactor, 5s);
+    if (now.schema_version != state_.schema_version) return false;
+    HELIUM_TRY(sequence_values);
+    HELIUM_TRY(applier.flush());
+    if (applier.has_failed_table()) return false;
+
+    const Lsn position = stream.position();
+    if (!xids.empty() || !sequence_values->empty() ||
+        (position > state_.position && polled_at > committed_at_ + kIdleCommitTime)) {
+      HELIUM_TRY(target.execute((xids.empty() ? "BEGIN;" : "") + *sequence_values));
+      HELIUM_TRY(commit_position(target, state_.position, position));
+      stream.confirm(state_.position = position);
+      committed_at_ = polled_at;
+    }
+    complete_until_ =
+        position >= now.lsn ? now.time : std::max(commit_time, position >= last_poll_.lsn ? last_poll_.time : 0);
+    last_poll_ = now;
+    report_position(position);
+    return true;
+  }
+
+  Context& context_;
+  TargetState& state_;
+  SourceMoment last_poll_;
+  int64_t complete_until_ = 0;
+  uint64_t completed_request_ = 0, written_rows_ = 0;
+  Problems cutover_problems_;
+  Clock::time_point committed_at_, next_stale_copy_, next_new_slot_;
+  Clock::duration poll_pause_{}, failed_sync_time_{};
+};
+
+}  // namespace
+
+void follow(Exchange& exchange, const Parameters& admin) {
+  Context context{exchange, admin};
+  std::thread([&] { watch_source(context); }).detach();
+  LogicalFollower follower(context);
+  for (std::string last_error;;) {
+    const Status ended = follower.run();
+    context.stream.close();
+    context.source.reset();
+    context.target.reset();
+    if (ended) continue;
+    const Error& error = ended.error();
+    if (std::exchange(last_error, error.message) != error.message)
+      log::info("following was interrupted", {{"why", error}});
+    const bool is_final =
+        context.order.needs_copy && !context.state.position.is_valid() && error.code == ErrorCode::kInvalid;
+    exchange.update([&](wire::SourceReport& report) {
+      report.state = is_final ? wire::FollowerState::kCopyFailed : wire::FollowerState::kConnecting;
+      report.error = error.message.substr(0, 4000);
+    });
+    const auto retry_at = Clock::now() + follower.take_retry_delay();
+    while ((is_final || Clock::now() < retry_at) && exchange.order()->options == context.order.options)
+      std::this_thread::sleep_for(100ms);
+  }
+}
+
+}  // namespace helium::follower::logical

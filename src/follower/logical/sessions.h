@@ -1,0 +1,42 @@
+// Opens the SQL sessions of the logical mode. Errors: those of diff::Session.
+
+#pragma once
+
+#include <memory>
+#include <string>
+#include "diff/base/quote.h"
+#include "diff/base/session.h"
+#include "follower/base/source_connection.h"
+
+namespace helium::follower::logical {
+
+using diff::quote_identifier;
+using diff::quote_literal;
+using diff::Row;
+using diff::Session;
+using SessionPointer = std::unique_ptr<Session>;
+
+Result<SessionPointer> open_session(const Parameters& parameters);
+
+// The session waits only briefly for a lock, so that it gives up before a deadlock can end a transaction of the user.
+Result<SessionPointer> open_source(const wire::SourceOptions& options);
+
+// Runs the statements that `query` returns.
+Status run_generated(Session& session, const std::string& query, const diff::Values& parameters = {});
+
+// Returns whether the last statement has failed because of the schema or the rows, so that a retry would fail too.
+bool was_rejected(const Session& session);
+
+// Runs `work` in a savepoint. Returns false, and undoes it, if it returns false or a statement is rejected.
+Result<bool> attempt(Session& session, const std::function<Result<bool>()>& work);
+Result<bool> attempt(Session& session, const std::string& sql);
+
+// Appends `item` to a list.
+inline void add_item(std::string& list, std::string_view item, std::string_view separator = ", ") {
+  (list += list.empty() ? "" : separator) += item;
+}
+
+// Returns the first names, and the number of the others.
+std::string list_names(const std::vector<std::string>& names);
+
+}  // namespace helium::follower::logical
