@@ -108,7 +108,7 @@ foreach(component
     proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
-    follower/base
+    follower/base follower/logical
     follower
     node/limits node/daemons node/endpoints node/relay node/supervisor
     control/store control/election control/clients control/features/backup control/core control/features/sources control/restore

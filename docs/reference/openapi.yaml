@@ -2602,7 +2602,7 @@ paths:
     post:
       tags: [Sources]
       summary: Cut over, or rehearse that
-      description: In physical mode, the source must have `is_shut_down`.
+      description: In physical mode, the source must have `is_shut_down`. In logical mode, it must be read-only and have no other sessions.
       x-key: owner
       requestBody:
         required: true
@@ -5043,6 +5043,7 @@ components:
         copy_bytes: {type: integer}
         is_standby: {type: boolean, description: The lag and the time then refer to that standby.}
         is_shut_down: {type: boolean, description: The source has stopped cleanly and Helium has all of its WAL.}
+        is_verifying: {type: boolean, description: The rehearsal of a logical cutover is still comparing all tables.}
         address: {type: string}
         slot: {type: string}
         accepted_risks: {type: array, items: {type: string}}

@@ -12,6 +12,8 @@
 #include "follower/base/inspection.h"
 #include "follower/physical/preflight.h"
 #include "common/base/text/json.h"
+#include "follower/logical/preflight.h"
+#include "follower/logical/publication.h"
 
 namespace helium::follower {
 namespace {
@@ -23,16 +25,25 @@ Result<json> check_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(wire::SourceCheck check, inspect_server(server));
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
   check.hosts = parameters.at("host") + ":" + parameters.at("port");
-  if (order.options.mode == wire::SourceMode::kLogical)
-    return fail(ErrorCode::kInvalid, "this release has no logical mode");
-  HELIUM_TRY(check_physical(server, order, check));
-  return json(check);
+  wire::SourceCheck logical = check;
+  if (order.options.mode != wire::SourceMode::kLogical) {
+    HELIUM_ASSIGN(const bool is_possible, check_physical(server, order, check));
+    if (is_possible || order.options.mode == wire::SourceMode::kPhysical || check.is_standby) return json(check);
+  }
+  HELIUM_TRY(logical::preflight(order, logical));
+  // A role that may not replicate at all gets the advice for the physical mode.
+  return json(order.options.mode == wire::SourceMode::kAuto && logical.system_id.empty() ? check : logical);
 }
 
 // After a failover, each host can have a slot.
 Result<json> remove_from_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
   json result{{"error", ""}, {"accepts_writes", false}};
+  if (order.options.mode == wire::SourceMode::kLogical) {
+    const Result<bool> has_new_rows = logical::remove_from_source(order);
+    return json{{"error", has_new_rows ? "" : has_new_rows.error().message},
+                {"accepts_writes", has_new_rows.value_or(false)}};
+  }
   const auto remove_on = [&](const Parameters& host) -> Status {
     HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options, host));
     HELIUM_ASSIGN(const auto row,

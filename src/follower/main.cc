@@ -17,6 +17,8 @@
 #include "follower/physical/physical_follower.h"
 #include "common/wire/proxy_link.h"
 #include "common/base/text/json.h"
+#include "follower/logical/follow.h"
+#include "follower/target_socket.h"
 
 namespace helium::follower {
 namespace {
@@ -45,12 +47,14 @@ Result<int> follow(const agent::EndpointSpec& spec) {
   add_routes(server, exchange, sink);
   ::mkdir(wire::kSocketDir, 0700);
   HELIUM_ASSIGN(const Fd heartbeat, open_file(wire::kHeartbeatFile, O_CREAT | O_TRUNC | O_WRONLY | O_NOFOLLOW, 0600));
+  HELIUM_ASSIGN(const Parameters target, spec.primary_apis.empty() ? Parameters() : forward_to_target(spec));
   HELIUM_TRY(server.start(spec.http_address));
   log::limit_waits_for_disk();
   log::info("helium_follower started", {{"timeline", spec.timeline.timeline}});
   notify_ready();
   std::thread([&] {
     for (; !exchange.order(); exchange.note_progress()) std::this_thread::sleep_for(20ms);
+    if (exchange.order()->options.mode == wire::SourceMode::kLogical) logical::follow(exchange, target);
     follow_physically(spec, exchange, sink);
   }).detach();
 

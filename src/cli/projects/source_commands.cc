@@ -159,10 +159,36 @@ Status wait_for_source_shutdown(const ProjectClient& project) {
   }
 }
 
+// Returns the source once all its tables have been compared.
+Result<json> wait_for_source_verification(const ProjectClient& project, json source) {
+  if (source.at("is_verifying")) print_progress("Comparing all tables with the source ...");
+  for (std::string reported; source.at("is_verifying"); std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
+    HELIUM_ASSIGN(const json response, project.api.get(project.path + "/source"));
+    source = response.at("source");
+    if (source.at("state") == "paused")
+      return fail(ErrorCode::kInvalid, "the source is paused", "Run 'helium source resume'.");
+    if (const std::string error = field_text(source, "error");
+        std::exchange(reported, error) != error && !error.empty())
+      print_progress("Trying again after an error: {}", error);
+  }
+  return source;
+}
+
+// In the logical mode, the request is refused until the user has stopped all writers.
+Result<json> request_cutover(const ProjectClient& project, const std::string& path) {
+  for (std::string reported;; std::this_thread::sleep_for(std::chrono::milliseconds(500))) {
+    const Result<json> response = project.api.change("POST", path, {{"force", source_arguments.is_forced}});
+    if (response || !response.error().message.contains("the source can still change")) return response;
+    if (const std::string text = response.error().full_text(); std::exchange(reported, text) != text)
+      print_progress("Waiting, because {}\nCtrl-C cancels the cutover ...", text);
+  }
+}
+
 Status cut_over(const ProjectClient& project) {
   const std::string path = project.path + "/source/cutover";
   if (!source_arguments.is_forced) {
-    HELIUM_ASSIGN(const json rehearsal, project.api.change("POST", path, {{"rehearsal", true}}));
+    HELIUM_ASSIGN(json rehearsal, project.api.change("POST", path, {{"rehearsal", true}}));
+    HELIUM_ASSIGN(rehearsal["source"], wait_for_source_verification(project, rehearsal.at("source")));
     const std::string notes = describe_source_problems(rehearsal.at("source"), true);
     if (source_arguments.only_rehearses)
       return print_result(
@@ -174,9 +200,9 @@ Status cut_over(const ProjectClient& project) {
     if (rehearsal.at("source").value("is_standby", false))
       return fail(ErrorCode::kInvalid, "the source is a standby",
                   "Follow its primary first, with 'helium source resume --url URL'.");
-    HELIUM_TRY(wait_for_source_shutdown(project));
+    if (rehearsal["source"]["mode"] == "physical") HELIUM_TRY(wait_for_source_shutdown(project));
   }
-  HELIUM_ASSIGN(const json response, project.api.change("POST", path, {{"force", source_arguments.is_forced}}));
+  HELIUM_ASSIGN(const json response, request_cutover(project, path));
   return print_result(response, fmt::format("Branch '{}' now accepts writes, at {}. Do not start the old server again.",
                                             field_text(response.at("branch"), "name"),
                                             field_text(response.at("endpoints").at(0), "host")));

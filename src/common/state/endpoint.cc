@@ -8,6 +8,7 @@
 #include "common/base/text/json.h"
 #include "common/http/socket_address.h"
 #include "common/wire/endpoint_sockets.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::state {
 namespace {
@@ -71,7 +72,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
   out["safekeepers"] = config.as_members(timeline.members);
   out["generation"] = timeline.generation;
   out["pg_bin_dir"] = pg_bin_dir.string();
-  if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
+  if (endpoint.mode == EndpointMode::kStandby || endpoint.is_follower()) out["primary_apis"] = peer_apis;
   if (endpoint.is_primary() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
   out.update(pageserver_fields(config, endpoint));
   if (const int64_t seconds = endpoint.api_settings.effective_suspend_timeout_seconds())
@@ -101,7 +102,9 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline) {
   const Endpoint* primary = nullptr;
   for (const Endpoint& each : endpoints) {
-    if (each.timeline == timeline && each.is_primary() && (primary == nullptr || each.autostart)) primary = &each;
+    if (each.timeline == timeline && each.is_primary() && !is_target_primary(each) &&
+        (primary == nullptr || each.autostart))
+      primary = &each;
   }
   return primary;
 }

@@ -5,6 +5,7 @@
 #include "control/api/access/authorize.h"
 #include "control/api/admission.h"
 #include "control/core/hidden_snapshots.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::api {
 
@@ -33,7 +34,7 @@ state::Endpoint Call::endpoint(const std::string& id) {
   const TenantId tenant = project().id;
   // An endpoint of another project gets the same response as one that does not exist.
   state::Endpoint found = control::find_endpoint_by_id(cluster, id).value_or(state::Endpoint());
-  if (found.tenant != tenant || found.is_follower()) reject_request(kObjectNotFound, "endpoint not found");
+  if (found.tenant != tenant || state::serves_source(found)) reject_request(kObjectNotFound, "endpoint not found");
   branch(found.branch_id);
   return found;
 }

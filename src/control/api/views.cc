@@ -15,6 +15,7 @@
 #include "control/core/units/unit_meter.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::api {
 namespace {
@@ -198,7 +199,8 @@ json endpoint_views(Call& call, const std::vector<state::Endpoint>& endpoints) {
   json views = json::array();
   for (const state::Endpoint& endpoint : endpoints) {
     const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), endpoint.branch_id);
-    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time || endpoint.is_follower())
+    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_point_in_time ||
+        state::serves_source(endpoint))
       continue;
     const state::ApiSettings& service = endpoint.api_settings;
     const state::ComputeState state = control::compute_state(call.cluster, endpoint);

@@ -75,7 +75,9 @@ class LogicalFollower {
         return fail(ErrorCode::kInvalid, "the source's address leads to another PostgreSQL cluster");
     }
     HELIUM_TRY(source.execute(kPollSource + schema_version_sql()));
-    HELIUM_ASSIGN(context_.target, open_target(source, context_.admin));
+    Result<SessionPointer> target = open_target(source, context_.admin);
+    if (!target) return fail(std::move(target).error().context("open the database in Helium"));
+    context_.target = std::move(*target);
     HELIUM_ASSIGN(state_, read_state(*context_.target));
     return create_publication(source, context_.order.slot);
   }
@@ -193,7 +195,21 @@ class LogicalFollower {
     while (!is_interrupted() && !is_verification_due() && !(has_stale_table && Clock::now() > next_stale_copy_)) {
       HELIUM_ASSIGN(const bool has_same_schema, is_streaming ? apply_batch(applier, sequences) : wait_and_poll());
       if (!has_same_schema) break;
+      HELIUM_TRY(refuse_early_cutover());
     }
+    return {};
+  }
+
+  // The command repeats its request until the writers have stopped. The stream stays open, so that no backlog grows.
+  Status refuse_early_cutover() {
+    const wire::SourceOrder order = *context_.exchange.order();
+    if (!has_request(order) || !order.is_final_sync) return {};
+    HELIUM_ASSIGN(const Problems writers, find_writers(*context_.source));
+    if (writers.empty()) return {};
+    context_.exchange.update([&](wire::SourceReport& report) {
+      report.cutover_problems = cutover_problems_ = writers;
+      report.completed_sync = completed_request_ = order.sync_request;
+    });
     return {};
   }
 
@@ -220,7 +236,8 @@ class LogicalFollower {
       }
       if (message.kind == Message::kCommit) commit_time = message.commit_time;
       HELIUM_TRY(applier.take(message));
-      if (applier.has_failed_table() || (xids.empty() && is_interrupted())) return false;
+      if (applier.has_failed_table()) return false;
+      if (xids.empty() && is_interrupted()) break;
     }
     const auto polled_at = Clock::now();
     const Result<std::string> sequence_values = sequences.read_changes(*context_.source);

@@ -216,7 +216,9 @@ class Sync {
       HELIUM_TRY(remove_all_rows(table));
     }
     log::info("copying a table", {{"table", table.name}});
-    return snapshot_.copy(table);
+    HELIUM_TRY(snapshot_.copy(table));
+    HELIUM_TRY(attempt(target_, "ANALYZE " + table.name));
+    return {};
   }
 
   // Records the differences. Returns false if an object is missing or should not exist.

@@ -163,3 +163,21 @@ def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster
     main.catch_up(source)
     assert main.child().sql("SELECT sum(n) FROM t") == 3
     assert "dropped its slot" in main.command("remove")
+
+
+@pytest.mark.long
+def test_a_logical_follower_reaches_its_primary_on_another_node(cluster, outside, servers):  # noqa: F811
+    source = servers.primary(listen_addresses="0.0.0.0", wal_level="logical")
+    source.sql("GRANT CREATE ON DATABASE postgres TO follower; CREATE TABLE t (n int PRIMARY KEY); ALTER TABLE t OWNER TO follower")
+    main = Followed.add(cluster.api, source.url().replace("127.0.0.1", "public.example"), mode="logical", accepted_risks=["dropped_key"])
+    cluster.join("b", "compute")
+    cluster.wait_until_healthy()
+    [target] = cluster.host.disk.glob(".helium/endpoints/target-*")
+    cluster.helium("endpoint", "move", target.name, "b")
+    source.sql("INSERT INTO t VALUES (1)")
+    main.catch_up(source)
+    cluster.hosts["b"].crash()
+    source.sql("INSERT INTO t VALUES (2)")
+    main.catch_up(source)
+    assert main.child().sql("SELECT sum(n) FROM t") == 3
+    assert "dropped its slot" in main.command("remove")

@@ -6,11 +6,12 @@ import random
 import re
 import subprocess
 import threading
-import time
 
 import psycopg
+import pytest
 
-from harness.cluster import PG_DISTRIB_DIR
+from harness.cluster import PG_DISTRIB_DIR, free_port_block
+from harness.sources import Followed
 from harness.stock_server import StockServer
 
 PASSWORD = "production-secret-7319"
@@ -37,8 +38,7 @@ class Database:
     def dump(self):
         """Returns the sorted lines of each entry of pg_dump. Only the order of rows and of grants is ignored."""
         result = self.tool("pg_dump", "--no-publications", "--exclude-schema=helium*")
-        if result.returncode:
-            return [f"{self.url}: {result.stderr}"]
+        assert result.returncode == 0, result.stderr
         # PostgreSQL 14 has this grant from the start, and pg_dump prints it only for a schema that was created again.
         entries, ignored = [], ("", "--", "GRANT ALL ON SCHEMA public TO PUBLIC;" if self.version == 14 else "")
         for entry in re.sub(r"(?m)^(\\(un)?restrict|SET |-- Dumped|-- PostgreSQL).*", "", result.stdout).split("\n--\n-- "):
@@ -58,6 +58,8 @@ class Service(Database):
                                   max_prepared_transactions=2).initdb()
 
     def __enter__(self):
+        # Like a managed service, it refuses physical replication.
+        (self.server.data / "pg_hba.conf").write_text("host all postgres all trust\nhost all all all scram-sha-256\n")
         self.server.start()
         self.server.sql(f"CREATE ROLE reader; CREATE ROLE team; CREATE ROLE app LOGIN REPLICATION PASSWORD '{PASSWORD}' IN ROLE team")
         self.server.sql("CREATE DATABASE shop OWNER app")
@@ -68,11 +70,63 @@ class Service(Database):
         self.server.stop("immediate")
 
 
-def wait_for_equal_dumps(service, copy, timeout=60):
-    expected, deadline = service.admin.dump(), time.monotonic() + timeout
-    while (found := copy.dump()) != expected:
-        assert time.monotonic() < deadline, "\n".join(line[:200] for line in list(difflib.unified_diff(expected, found, lineterm=""))[:60])
-        time.sleep(0.5)
+def check_equal_dumps(one, other):
+    difference = list(difflib.unified_diff(one.dump(), other.dump(), lineterm=""))
+    assert not difference, "\n".join(line[:200] for line in difference[:60])
+
+
+class Target(Database):
+    """The database on the hidden primary of the followed branch `main`."""
+
+    def __init__(self, service, main):
+        self.service, self.main, self.version, self.copies_seen = service, main, service.version, 0
+
+    def endpoint_dir(self, prefix):
+        [found] = [each.parent for each in self.main.cluster.repo.glob(f"endpoints/{prefix}-*/endpoint.json") if self.main.project_id in each.read_text()]
+        return found
+
+    def pid(self, prefix):
+        return int((self.endpoint_dir(prefix) / "compute_ctl.pid").read_text())
+
+    @property
+    def url(self):
+        [socket] = self.endpoint_dir("target").glob("sock/.s.PGSQL.*[0-9]")
+        return f"host=/proc/{self.pid('target')}/cwd/sock port={socket.suffix[1:]} user=cloud_admin dbname=shop"
+
+    def catch_up(self):
+        self.main.catch_up(self.service)
+
+    def check(self):
+        self.catch_up()
+        check_equal_dumps(self.service.admin, self)
+        assert not {"different_objects", "omitted_objects"} & self.problems().keys(), self.problems()
+
+    def problems(self):
+        return {each["id"]: each["message"] for each in self.main.status()["problems"]}
+
+    def take_copied_tables(self):
+        """Returns the names of the tables that were copied since the last call."""
+        copies = re.findall(r'"copying a table","table":"\w+\.(.*?)"}', (self.endpoint_dir("follower") / "compute.log").read_text())
+        new, self.copies_seen = copies[self.copies_seen:], len(copies)
+        return sorted(set(new))
+
+
+@pytest.fixture
+def version():
+    return 15
+
+
+@pytest.fixture
+def service(temp_dir, version):
+    with Service(temp_dir / "service", free_port_block(), version) as started:
+        yield started
+
+
+@pytest.fixture
+def follow(service, own_api):
+    def add(login=service, risks=(), **options):
+        return Target(service, Followed.add(own_api, login.url, accepted_risks=["dropped_key", *risks], **options))
+    return add
 
 
 ACCOUNTS = """CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL); INSERT INTO account SELECT generate_series(1, 50), 0;

@@ -15,8 +15,7 @@ import pytest
 from changes import schema_history
 from harness import conda
 from harness.stock_server import each_version_with_default
-from logical_support import ACCOUNTS, PASSWORD, check_balance, in_background, pay
-from trial_support import follow, service, version  # noqa: F401
+from logical_support import ACCOUNTS, PASSWORD, check_balance, follow, in_background, pay, service, version  # noqa: F401
 
 pytestmark = pytest.mark.long
 
@@ -96,7 +95,8 @@ def test_the_migrations_of_django_under_load(service, follow, temp_dir):
     (temp_dir / "shop.py").write_text(f"""
 SECRET_KEY = "x"
 INSTALLED_APPS = ["django.contrib." + name for name in "admin auth contenttypes sessions sites flatpages redirects".split()]
-DATABASES = {{"default": dict(ENGINE="django.db.backends.postgresql", HOST="127.0.0.1", PORT={service.server.pg_port}, NAME="shop", USER="app")}}
+DATABASES = {{"default": dict(ENGINE="django.db.backends.postgresql", HOST="127.0.0.1", PORT={service.server.pg_port}, NAME="shop",
+                              USER="app", PASSWORD="{PASSWORD}")}}
 """)
 
     def migrate(*target):

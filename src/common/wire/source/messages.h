@@ -102,12 +102,17 @@ struct SourceOrder {
   std::string system_id{};  // As in SourceCheck.
   bool has_checksums = false;
   bool needs_copy = false;  // True until the timeline has a complete copy.
-  // The remaining fields are for the physical mode.
+  // These fields are for the physical mode.
   Lsn start_lsn{};          // Set once storage has the timeline, which begins here.
   SourceHistory history{};  // The history to which the timeline's WAL belongs.
+  // In the logical mode, a new number other than 0 requests a verification, or else the last changes for a cutover.
+  uint64_t sync_request = 0;
+  bool is_final_sync = false;
+  uint64_t written_rows = 0;  // As it was reported at the cutover.
   friend bool operator==(const SourceOrder&, const SourceOrder&) = default;
 };
-HELIUM_FIELDS(SourceOrder, options, slot, system_id, has_checksums, needs_copy, start_lsn, history)
+HELIUM_FIELDS(SourceOrder, options, slot, system_id, has_checksums, needs_copy, start_lsn, history, sync_request,
+              is_final_sync, written_rows)
 
 BOOST_DEFINE_ENUM_CLASS(FollowerState,
                         kConnecting,  // It tries again after `error`.
@@ -125,14 +130,19 @@ struct SourceReport {
   uint64_t retained_bytes = 0;     // The WAL that the slot holds on the source.
   std::vector<SourceProblem> problems{};
   SourceCatalog catalog{};  // Empty until it has been read.
-  // The remaining fields are for the physical mode.
+  // These fields are for the physical mode.
   Lsn start_lsn{};          // Where the WAL of the running copy begins.
   SourceHistory history{};  // If it is not empty, the follower waits for an order that has it.
   Lsn fork_lsn{};
   bool is_standby = false;    // `complete_until` then says nothing about the commits of its primary.
   bool is_shut_down = false;  // The last record is the source's shutdown checkpoint, and it has not run since.
+  // These fields are for the logical mode.
+  uint64_t completed_sync = 0;                    // The last `sync_request` that is done.
+  std::vector<SourceProblem> cutover_problems{};  // Why the source could still change at a final sync.
+  uint64_t written_rows = 0;                      // The source's statistics had counted this many by then.
 };
 HELIUM_FIELDS(SourceReport, state, error, copied_bytes, copy_bytes, source_lsn, commit_lsn, complete_until,
-              retained_bytes, problems, catalog, start_lsn, history, fork_lsn, is_standby, is_shut_down)
+              retained_bytes, problems, catalog, start_lsn, history, fork_lsn, is_standby, is_shut_down, completed_sync,
+              cutover_problems, written_rows)
 
 }  // namespace helium::wire

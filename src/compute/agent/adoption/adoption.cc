@@ -18,11 +18,12 @@ constexpr const char* kAdoptionSettings = R"(
   SET max_parallel_workers = 0; SET max_parallel_workers_per_gather = 0; SET max_parallel_maintenance_workers = 0;
   SET synchronous_commit = off; SET session_replication_role = replica)";
 
-// Lists the roles that become members of helium_owner, as SQL literals. {} is true to include the owners of databases.
+// Lists the roles that become members of helium_owner, as SQL literals. {0} is true to include the owners of databases.
+// {1} is the successor.
 constexpr const char* kListNewOwners = R"(
   SELECT quote_literal(rolname), rolsuper FROM pg_authid r, LATERAL (SELECT r.oid IN (SELECT datdba FROM pg_database
     WHERE datname <> 'postgres')) d (has_database)
-  WHERE oid <> 10 AND rolname !~ '^(pg_|helium_)' AND (rolsuper OR {} AND oid IN (SELECT datdba FROM pg_database))
+  WHERE oid <> 10 AND rolname !~ '^(pg_|helium_)' AND (rolsuper OR oid = {1} OR {0} AND oid IN (SELECT datdba FROM pg_database))
   ORDER BY has_database DESC, oid)";
 
 // Only the operator chooses the libraries that a session loads. One that is missing here would also prevent logins.
@@ -102,7 +103,8 @@ Status adopt_roles(EndpointSpec spec, PgConnection& main) {
   // The start gives the owners the rights of their project afterwards.
   spec.owner_rights = {};
   HELIUM_TRY(apply_owner_rights(main, spec));
-  HELIUM_ASSIGN(const auto owners, main.query("BEGIN;" + fmt::format(kListNewOwners, !is_cutover)));
+  HELIUM_ASSIGN(const auto owners,
+                main.query("BEGIN;" + fmt::format(kListNewOwners, !is_cutover, wire::kSuccessorOid)));
   HELIUM_TRY(main.query(
       "UPDATE pg_authid SET rolreplication = false WHERE rolreplication AND oid <> 10;"
       "UPDATE pg_authid SET rolinherit = true, rolcreatedb = true, rolbypassrls = false, rolconnlimit = -1 WHERE rolsuper AND oid <> 10"));
@@ -139,6 +141,25 @@ Status rebuild_collated_indexes(int pg_version, PgConnection& connection) {
   return {};
 }
 
+// Removes what the logical mode needs only while it follows (follower/logical/target.h). The first step has renamed
+// such roles of a physical source.
+Status remove_applier(const HostPort& postgres, PgConnection& main) {
+  HELIUM_ASSIGN(const auto found, main.query("SELECT FROM pg_authid WHERE rolname = 'helium_applier'"));
+  if (found.empty()) return {};
+  HELIUM_TRY(for_each_database(postgres, main, [](PgConnection& connection) -> Status {
+    HELIUM_ASSIGN(
+        const auto unfinished,
+        connection.query("SELECT FROM pg_namespace WHERE nspname = 'helium' AND nspowner = 'helium_applier'::regrole"));
+    if (!unfinished.empty())
+      return fail(ErrorCode::kInvalid, "this state is older than the first copy of the source", "Choose a later time.");
+    HELIUM_TRY(connection.query(
+        "SET synchronous_commit = off; DROP TABLE IF EXISTS helium.source_state; DROP OWNED BY helium_applier, helium_source_roles"));
+    return {};
+  }));
+  HELIUM_TRY(main.query("DROP ROLE helium_applier, helium_source_roles"));
+  return {};
+}
+
 Status adopt_database(const EndpointSpec& spec, PgConnection& connection) {
   HELIUM_TRY(connection.query(kAdoptionSettings));
   HELIUM_TRY(reassign_local_objects(connection));
@@ -164,6 +185,7 @@ Status adopt_source_data(const EndpointSpec& spec) {
     HELIUM_TRY(main.query("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword IS NOT NULL"));
   }
   HELIUM_TRY(run_in_batches(main, kCreatePostgresDatabase));
+  HELIUM_TRY(remove_applier(spec.pg_address, main));
   HELIUM_TRY(reassign_shared_objects(main));
   HELIUM_TRY(adopt_roles(spec, main));
   return for_each_database(spec.pg_address, main,

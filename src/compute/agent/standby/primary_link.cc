@@ -33,20 +33,6 @@ Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& sto
   return fail(ErrorCode::kTimeout, "the primary did not respond");
 }
 
-// Opens a socket to the primary's PostgreSQL. A standby's agent has no password to log in with. So if authentication is
-// on, it uses the Unix socket in the primary's endpoint directory, which requires no password, instead of TCP.
-Result<Fd> open_primary_socket(const Peers::Primary& primary) {
-  if (is_relayed(primary.api))
-    return connect_to_relayed_postgres(primary.api, primary.pg_address.port, kPrimaryTimeout);
-  if (is_sandboxed()) return connect_to_sandboxed_peer("postgres", primary.api, kPrimaryTimeout);
-  if (!auth::is_enabled() && !primary.pg_address.host.empty()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
-  HELIUM_ASSIGN(const Fd dir,
-                open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
-  return socket;
-}
-
 Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::string& name,
                                  std::map<std::string, std::string> parameters, const std::stop_token& stop) {
   HELIUM_ASSIGN(Fd fd, open_primary_socket(primary));
@@ -78,6 +64,20 @@ Result<bool> discard_wal(PgSocket& socket, Lsn& received_lsn, const std::functio
 }
 
 }  // namespace
+
+// Opens a socket to the primary's PostgreSQL. A standby's agent has no password to log in with. So if authentication is
+// on, it uses the Unix socket in the primary's endpoint directory, which requires no password, instead of TCP.
+Result<Fd> open_primary_socket(const Peers::Primary& primary) {
+  if (is_relayed(primary.api))
+    return connect_to_relayed_postgres(primary.api, primary.pg_address.port, kPrimaryTimeout);
+  if (is_sandboxed()) return connect_to_sandboxed_peer("postgres", primary.api, kPrimaryTimeout);
+  if (!auth::is_enabled() && !primary.pg_address.host.empty()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
+  HELIUM_ASSIGN(const Fd dir,
+                open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  return socket;
+}
 
 Status request_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {
   HELIUM_ASSIGN(PgSocket socket, connect_primary(primary, name, {{"database", "postgres"}}, stop));

@@ -14,6 +14,9 @@
 
 namespace helium::agent {
 
+// Returns a blocking socket on which the primary accepts cloud_admin without a password.
+Result<Fd> open_primary_socket(const Peers::Primary& primary);
+
 // Runs CHECKPOINT on the primary and waits up to a minute for it. `name` is the session's application_name.
 Status request_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop);
 

@@ -14,6 +14,7 @@
 #include "control/core/units/size_rules.h"
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::api {
 namespace {
@@ -52,7 +53,7 @@ void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
                                const std::map<std::string, std::string>& before) {
   for (state::Endpoint& endpoint : control::endpoints_on(call.cluster, {tenant.id, {}})) {
     const auto after = control::effective_pg_settings(call.cluster.config, tenant.id, endpoint.settings);
-    if (!endpoint.is_point_in_time && !endpoint.is_follower())
+    if (!endpoint.is_point_in_time && !state::serves_source(endpoint))
       or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
     endpoint.settings.insert(before.begin(), before.end());
     check_shared_memory(endpoint.settings, after);
@@ -74,7 +75,8 @@ void restart_running_endpoints(Call& call, const TenantId& tenant, control::Oper
     operation.steps.push_back({.kind = control::StepKind::kSuspend, .endpoint = endpoint.name});
   }
   for (const state::Endpoint& endpoint : running) {
-    if (!endpoint.is_point_in_time && !endpoint.is_follower() && control::check_may_start(call.cluster, endpoint))
+    if (!endpoint.is_point_in_time && !state::serves_source(endpoint) &&
+        control::check_may_start(call.cluster, endpoint))
       operation.steps.push_back({.kind = control::StepKind::kStart, .endpoint = endpoint.name});
   }
 }

@@ -8,6 +8,7 @@
 #include "control/features/sources/follower.h"
 #include "control/features/sources/physical_copy.h"
 #include "control/features/sources/reconciler.h"
+#include "control/features/sources/logical_cutover.h"
 
 namespace helium::api {
 namespace {
@@ -101,6 +102,7 @@ json source_view(Call& call) {
             {"retained_bytes", report.retained_bytes},
             {"copied_bytes", report.copied_bytes},
             {"copy_bytes", report.copy_bytes},
+            {"is_verifying", source.order.sync_request != 0},
             {"is_standby", report.is_standby},
             {"is_shut_down", report.is_shut_down && !source.is_paused}};
   if (status.lag_seconds)
@@ -250,6 +252,11 @@ void rehearse_cutover(Call& call, sources::Source& source) {
   if (check && check->system_id == source.check.system_id)
     or_throw(sources::update_source(call.cluster, source,
                                     [&] { return source.check.problems = check->problems, Status(); }));
+  if (source.is_logical()) {
+    or_throw(sources::check_is_complete(source, sources::observe_source(source.tenant).report));
+    or_throw(sources::update_source(call.cluster, source,
+                                    [&] { return source.order.sync_request = state::unix_millis(), Status(); }));
+  }
   const BranchSource point = choose_source(call, call.branch(source.branch_id), {}, {});
   call.submit([&](control::Operation& operation, state::Instant now) {
     or_throw(control::plan_branch(call.project(), operation, point.spec));
@@ -271,8 +278,9 @@ void cut_over(Call& call) {
     operation.shares.insert(operation.branch_id = source.branch_id);
     timeline.branch.has_source = false;
     source.cut_over_at = now.at;
+    source.order.sync_request = 0;
     sources::stage_source(call.cluster, source);
-    or_throw(control::stage_cutover_catalog(call.cluster, source.tenant, timeline, end));
+    or_throw(control::stage_cutover_catalog(call.cluster, source.tenant, timeline, end, source.check.mode));
     plan_running_primary(call, operation, timeline);
   });
   sources::observe_source(source.tenant, [](sources::Observation& seen) { seen.next_command_at = 0; });

@@ -13,6 +13,7 @@
 #include "control/features/people/users.h"
 #include "control/store/endpoint_records.h"
 #include "control/store/etcd/marker_options.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::api {
 namespace {
@@ -101,7 +102,8 @@ void sample_endpoint(const state::Cluster& cluster, const state::Endpoint& endpo
 void sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
   std::map<TenantId, std::vector<state::Endpoint>> by_project;
   for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
-    if (!state::is_temporary(endpoint) && !endpoint.is_follower()) by_project[endpoint.tenant].push_back(endpoint);
+    if (!state::is_temporary(endpoint) && !state::serves_source(endpoint))
+      by_project[endpoint.tenant].push_back(endpoint);
   }
   for (const auto& [tenant, endpoints] : by_project) {
     engine.start_task({"charts"}, to_string(tenant), [endpoints](state::Cluster& own) {

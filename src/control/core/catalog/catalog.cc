@@ -14,6 +14,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "node/endpoints/compute_messages.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::control {
 
@@ -337,6 +338,7 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
 }
 
 Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
+  if (state::is_target_primary(primary)) return {};  // Its report would count as the end of the adoption.
   // The lock also excludes other processes, because a command and helium_control can wait for the same first start.
   const auto lock = state::WorkLock::acquire(cluster, "catalog " + to_string(primary.timeline), kCatalogChangeTimeout);
   if (!lock && lock.error().code == ErrorCode::kTimeout)

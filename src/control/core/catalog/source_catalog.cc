@@ -62,11 +62,16 @@ Status stage_source_catalog(state::Cluster& cluster, const TenantId& tenant, sta
 }
 
 Status stage_cutover_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline,
-                             Lsn end_lsn) {
+                             Lsn end_lsn, wire::SourceMode mode) {
   HELIUM_ASSIGN(Catalog catalog, load_catalog(cluster, timeline.id));
-  if (!catalog.adoption.is_pending) return fail(ErrorCode::kInvalid, "the branch does not follow a source physically");
-  // The primary reports the passwords of the source, which stay valid.
-  for (auto& [name, role] : catalog.roles) role.verifier = role.sealed_password = "";
+  if (!catalog.adoption.is_pending) return fail(ErrorCode::kInvalid, "the branch does not follow a source");
+  // The primary reports the passwords of the source, which stay valid. A logical copy has none, so its owner gets a new
+  // one.
+  for (auto& [name, role] : catalog.roles) {
+    role.is_pending = mode == wire::SourceMode::kLogical && !role.verifier.empty();
+    role.verifier = role.sealed_password = "";
+    if (role.is_pending) HELIUM_TRY(assign_new_password(cluster, *cluster.config.find_tenant(tenant), name, role));
+  }
   catalog.adoption.is_cutover = true;
   catalog.sets_passwords = true;  // The proxy then admits no client before the adoption is recorded.
   catalog.seen_lsn = end_lsn.bytes();

@@ -1,4 +1,4 @@
-// The catalog of a timeline that follows a source physically. No primary runs there, so the catalog lists the roles and
+// The catalog of a timeline that follows a source. No primary reports it, so the catalog lists the roles and
 // databases as an adoption will leave them. Its passwords are Helium's own, and open only read-only sessions.
 //
 // The caller of a stage_…() function must hold the cluster lock. predict_adopted_catalog() is pure.
@@ -19,6 +19,6 @@ Status stage_source_catalog(state::Cluster& cluster, const TenantId& tenant, sta
 
 // Call this in the commit that ends the following and plans the primary. `end_lsn` is the end of the source's WAL.
 Status stage_cutover_catalog(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline,
-                             Lsn end_lsn);
+                             Lsn end_lsn, wire::SourceMode mode);
 
 }  // namespace helium::control

@@ -33,6 +33,7 @@
 #include "node/endpoints/saved_assignments.h"
 #include "control/core/computes/replaced_primaries.h"
 #include "control/core/endpoints/system_settings.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -112,7 +113,7 @@ Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const Cl
     HELIUM_TRY(store_endpoint(cluster, other, storage));
   }
   // Only its own job starts a rehearsal, and only its source's reconciler starts a follower.
-  endpoint.autostart = !state::is_rehearsal_id(endpoint.branch_id) && !endpoint.is_follower();
+  endpoint.autostart = !state::is_rehearsal_id(endpoint.branch_id) && !state::serves_source(endpoint);
   return store_endpoint(cluster, endpoint, storage);
 }
 
@@ -385,9 +386,10 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
   const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   if (timeline == nullptr || (endpoint.is_point_in_time && endpoint.name.starts_with(kCopySourcePrefix))) return {};
   const state::TenantConfig& tenant = *cluster.config.find_tenant(endpoint.tenant);
-  if (endpoint.is_follower() && !timeline->branch.has_source) return fail(kNotAllowed, "the branch follows no source");
+  if (state::serves_source(endpoint) && !timeline->branch.has_source)
+    return fail(kNotAllowed, "the branch follows no source");
   // A primary would win the next election, and end the source's history.
-  if (!endpoint.is_follower() && !endpoint.is_point_in_time) HELIUM_TRY(check_has_no_source(*timeline));
+  if (!state::serves_source(endpoint) && !endpoint.is_point_in_time) HELIUM_TRY(check_has_no_source(*timeline));
   // A static endpoint may read a history timeline, under the rules of the branch whose history that is.
   if (endpoint.mode == EndpointMode::kStatic) timeline = &state::current_timeline_of(tenant, *timeline);
   // A job may read a snapshot, and a deleted branch that others descend from.

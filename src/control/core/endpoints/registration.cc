@@ -27,6 +27,7 @@
 #include "node/endpoints/agents.h"
 #include "node/endpoints/sandbox_addresses.h"
 #include "control/core/catalog/catalog.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::control {
 
@@ -56,7 +57,7 @@ std::string peer_address(const state::Cluster& cluster, const Endpoint& caller, 
 // running.
 std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
-  if (endpoint.mode != EndpointMode::kStandby) return apis;
+  if (endpoint.mode != EndpointMode::kStandby && !endpoint.is_follower()) return apis;
   for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (other.is_primary() && other.timeline == endpoint.timeline)
       apis.push_back(peer_address(cluster, endpoint, other));
@@ -85,11 +86,15 @@ Result<json> inherited_fields(const state::Cluster& cluster, const Endpoint& end
                 {"superuser", inherited.superuser}}}};
   auto effective = effective_pg_settings(cluster.config, endpoint.tenant, endpoint.settings);
   HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, endpoint.timeline));
-  if (catalog.adoption.is_pending && endpoint.is_primary())
+  // The follower manages all roles of its target.
+  const bool is_target = state::is_target_primary(endpoint);
+  if (is_target) fields.erase("owner_rights");
+  if (catalog.adoption.is_pending && endpoint.is_primary() && !is_target)
     fields["adoption"] = {{"is_cutover", catalog.adoption.is_cutover},
                           {"needs_reindex", catalog.adoption.needs_reindex}};
   const bool blocks_connections =
-      catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on");
+      is_target ||
+      (catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on"));
   if (blocks_connections) effective["helium.outgoing_connections"] = "off";
   // A temporary endpoint serves people who may only read, and rehearsals. Neither may have effects elsewhere.
   if (cluster.config.isolation.enabled && !is_temporary(endpoint) && !blocks_connections)

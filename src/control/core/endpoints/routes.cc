@@ -20,6 +20,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "control/core/catalog/catalog.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -75,7 +76,7 @@ std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, co
                                        const PendingWork& pending) {
   std::vector<Endpoint> endpoints;
   for (const Endpoint& endpoint : registered) {
-    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time && !endpoint.is_follower())
+    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time && !state::serves_source(endpoint))
       endpoints.push_back(endpoint);
   }
   for (const Endpoint& endpoint : pending.endpoints) {

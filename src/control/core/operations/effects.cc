@@ -30,6 +30,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "control/store/state_store.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -326,7 +327,7 @@ Step put_endpoint_step(const Endpoint& endpoint) {
 void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
   for (const Endpoint& endpoint : endpoints_on(cluster, id)) {
-    if (!state::is_rehearsal_id(endpoint.branch_id) && !endpoint.is_follower())
+    if (!state::is_rehearsal_id(endpoint.branch_id) && !state::serves_source(endpoint))
       registrations.push_back(put_endpoint_step(endpoint).input);
   }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});

@@ -19,6 +19,7 @@
 #include "control/store/documents.h"
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/sandbox_addresses.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::sources {
 namespace {
@@ -67,20 +68,27 @@ Result<Installation> read_installation(const state::Cluster& cluster, int pg_ver
   return installed;
 }
 
-Status register_follower(state::Cluster& cluster, const std::string& name, const TenantTimelineId& id) {
+Status register_source_endpoint(state::Cluster& cluster, state::Endpoint endpoint, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(id.tenant));
   const state::TimelineConfig* const timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr) return fail(kObjectNotFound, "branch not found");
-  state::Endpoint endpoint{.name = name,
-                           .tenant = id.tenant,
-                           .has_fixed_ports = false,
-                           .mode = EndpointMode::kFollower,
-                           .api_settings = {.min_units = 0.25}};
+  endpoint.tenant = id.tenant;
+  endpoint.has_fixed_ports = false;
+  endpoint.api_settings.min_units = 0.25;
   endpoint.set_branch(*timeline);
   HELIUM_TRY(control::check_may_start(cluster, endpoint));
   endpoint.node = control::node_for_new_endpoint(cluster, endpoint);
   return control::store_endpoint(cluster, endpoint, cluster.identity());
+}
+
+Status run_target_primary(state::Cluster& cluster, const TenantTimelineId& id) {
+  const std::string name = state::target_primary_name(id.timeline);
+  // One transaction can lock all tables and indexes.
+  if (!control::find_endpoint(cluster, name))
+    HELIUM_TRY(
+        register_source_endpoint(cluster, {.name = name, .settings = {{"max_locks_per_transaction", "512"}}}, id));
+  return control::wake_endpoint(cluster, name);
 }
 
 }  // namespace
@@ -107,8 +115,7 @@ Result<Removal> remove_from_source(const state::Cluster& cluster, const Source& 
 
 Status stage_catalog_of_source(state::Cluster& cluster, const Source& source, TimelineId id) {
   state::TimelineConfig* const timeline = cluster.config.find_timeline({source.tenant, id});
-  if (timeline == nullptr || !timeline->branch.has_source || source.check.mode != wire::SourceMode::kPhysical)
-    return {};
+  if (timeline == nullptr || !timeline->branch.has_source || source.check.catalog.roles.empty()) return {};
   // The daily check may have found a difference that the user has not seen yet.
   const bool needs_reindex =
       source.accepts("collation_version") ||
@@ -124,9 +131,12 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
     return http::expect_ok(control::call_agent(cluster, endpoint, "POST", wire::kSourceOrderPath, json_text(order),
                                                std::chrono::seconds(5)));
   };
+  if (source.is_logical()) HELIUM_TRY(run_target_primary(cluster, {source.tenant, timeline}));
   Result<std::string> response = send();
   if (!response) {
-    if (!control::find_endpoint(cluster, name)) HELIUM_TRY(register_follower(cluster, name, {source.tenant, timeline}));
+    if (!control::find_endpoint(cluster, name))
+      HELIUM_TRY(register_source_endpoint(cluster, {.name = name, .mode = EndpointMode::kFollower},
+                                          {source.tenant, timeline}));
     HELIUM_TRY(control::wake_endpoint(cluster, name));
     HELIUM_ASSIGN(response, send());
   }
@@ -159,7 +169,7 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
 
 Status remove_followers(state::Cluster& cluster, const TenantId& tenant) {
   std::vector<state::Endpoint> followers = control::endpoints_on(cluster, {tenant, {}});
-  std::erase_if(followers, [](const state::Endpoint& each) { return !each.is_follower(); });
+  std::erase_if(followers, [](const state::Endpoint& each) { return !state::serves_source(each); });
   return followers.empty() ? Status() : control::remove_endpoints(cluster, followers);
 }
 

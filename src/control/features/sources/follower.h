@@ -23,7 +23,7 @@ Result<Removal> remove_from_source(const state::Cluster& cluster, const Source& 
 // of the source's history, catalog and lasting problems, and may reload `source` and the cluster.
 Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Source& source, TimelineId timeline);
 
-// Stops and removes the project's followers.
+// Stops and removes the project's followers and target primaries.
 Status remove_followers(state::Cluster& cluster, const TenantId& tenant);
 
 // Gives a timeline the source's roles and databases. The caller of this one must hold the cluster lock.

@@ -79,23 +79,26 @@ class SourceCopy {
                                 ? "storage has an error, which is in the control plane's log"
                                 : error));
       }
-      if (import->value("state", "") == "done") {
-        HELIUM_TRY(update_source(cluster_, source_, [&] {
-          source_.order.needs_copy = false;
-          source_.stop_reason.clear();
-          return Status();
-        }));
-        (void)exchange_with_follower(cluster_, source_, id_.timeline);
-        return true;
-      }
+      if (import->value("state", "") == "done") return finish();
     }
     HELIUM_ASSIGN(const wire::SourceReport report, exchange_with_follower(cluster_, source_, id_.timeline));
     if (report.state == wire::FollowerState::kCopyFailed) return fail(failure(report.error));
     if (report.start_lsn.is_valid() && !source_.order.start_lsn.is_valid())
       HELIUM_TRY(create_in_storage(report.start_lsn));
+    if (source_.is_logical() && report.state == wire::FollowerState::kFollowing) return finish();
     HELIUM_TRY(check_can_finish(report));
     store_progress(report);
     return false;
+  }
+
+  Result<bool> finish() {
+    HELIUM_TRY(update_source(cluster_, source_, [&] {
+      source_.order.needs_copy = false;
+      source_.stop_reason.clear();
+      return stage_catalog_of_source(cluster_, source_, id_.timeline);
+    }));
+    (void)exchange_with_follower(cluster_, source_, id_.timeline);
+    return true;
   }
 
   Status check_can_finish(const wire::SourceReport& report) {
@@ -145,7 +148,9 @@ class SourceCopy {
     (void)cluster_.update(id_.tenant, [&](state::ClusterConfig&) -> Status {
       HELIUM_ASSIGN(control::Operation stored, control::load_operation(cluster_, operation_.id));
       stored.progress =
-          !report.start_lsn.is_valid() ? "Waiting for the source's checkpoint"
+          source_.is_logical()           ? fmt::format("Copied {} of rows{}", format_size(report.copied_bytes),
+                                             report.error.empty() ? "" : ", after an error: " + report.error)
+          : !report.start_lsn.is_valid() ? "Waiting for the source's checkpoint"
           : report.copied_bytes >= report.copy_bytes
               ? "Checking the copy and uploading it"
               : fmt::format("Copied {} of {}", format_size(report.copied_bytes), format_size(report.copy_bytes));
@@ -186,6 +191,13 @@ Status plan_physical_copy(state::Cluster& cluster, control::Operation& operation
   operation.action = "import_data";
   operation.branch_id = source.branch_id;
   operation.holds.insert(branch_id);
+  if (source.is_logical()) {
+    state::TimelineConfig& timeline = *cluster.config.find_timeline({source.tenant, id});
+    timeline.system_id.clear();  // As for any new project, these are set after initdb.
+    timeline.members.clear();
+    source.check.catalog = {};
+    operation.steps.push_back({control::StepKind::kCreateTimeline, id});
+  }
   operation.steps.push_back({control::StepKind::kCopySource, id});
   stage_source(cluster, source);
   return stage_catalog_of_source(cluster, source, id);

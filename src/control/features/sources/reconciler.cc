@@ -11,6 +11,8 @@
 #include "control/core/public_error.h"
 #include "control/features/sources/follower.h"
 #include "control/features/sources/physical_copy.h"
+#include "control/features/sources/logical_cutover.h"
+#include "common/state/source_endpoints.h"
 
 namespace helium::sources {
 namespace {
@@ -51,6 +53,8 @@ struct SourceStep {
     }
     const TimelineId id = timeline->id;
     HELIUM_ASSIGN(const wire::SourceReport report, exchange_with_follower(cluster, source, id));
+    if (source.order.sync_request != 0 && report.completed_sync == source.order.sync_request)
+      HELIUM_TRY(store([&] { source.order.sync_request = 0; }));
     if (report.state == wire::FollowerState::kForked) return fork(report);
     if (report.state == wire::FollowerState::kNeedsCopy) return require_copy(report.error);
     // The copy had ended when this follower gave up on it, so another one can go on.
@@ -151,6 +155,9 @@ struct SourceStep {
           const state::TimelineConfig old = *found;
           // A swap would take the follower along.
           operation.steps.push_back({.kind = control::StepKind::kRemoveEndpoint, .endpoint = follower_name(old.id)});
+          if (source.is_logical())
+            operation.steps.push_back(
+                {.kind = control::StepKind::kRemoveEndpoint, .endpoint = state::target_primary_name(old.id)});
           HELIUM_TRY(plan(operation));
           state::TenantConfig& tenant = *cluster.config.find_tenant(source.tenant);
           HELIUM_TRY(control::check_not_moving(tenant));
@@ -244,7 +251,9 @@ Result<Lsn> stop_at_shutdown(state::Cluster& cluster, Source& source, bool is_fo
                        .message = "Helium has not seen the source shut down cleanly, so it may lack the last commits",
                        .hint = "Stop the source while Helium follows it. If the source is lost, force the cutover."};
   wire::SourceReport report;
-  if (!is_forced) {
+  if (source.is_logical()) {
+    HELIUM_TRY(finish_logical_source(cluster, source, timeline.id, is_forced));
+  } else if (!is_forced) {
     if (source.is_paused || source.order.needs_copy) return fail(unproved);
     HELIUM_ASSIGN(report, exchange_with_follower(cluster, source, timeline.id));
     if (!source.lasting_problems.empty()) return fail(kNotAllowed, source.lasting_problems[0].message);
@@ -257,7 +266,7 @@ Result<Lsn> stop_at_shutdown(state::Cluster& cluster, Source& source, bool is_fo
   HELIUM_TRY(remove_followers(cluster, source.tenant));
   HELIUM_TRY(control::fence_timeline(cluster, {source.tenant, timeline.id}));
   HELIUM_ASSIGN(const Lsn end, clients::resolve_now(cluster.config, source.tenant, timeline));
-  if (!is_forced && end != report.commit_lsn) return fail(unproved);
+  if (!is_forced && !source.is_logical() && end != report.commit_lsn) return fail(unproved);
   return end;
 }
 

@@ -72,7 +72,10 @@ void compare_with_installation(const Installation& installed, wire::SourceCheck&
 }
 
 std::string removal_sql(const Source& source) {
-  return fmt::format("SELECT pg_drop_replication_slot('{}');", source.order.slot);
+  return fmt::format("SELECT pg_drop_replication_slot('{}');", source.order.slot) +
+         (source.is_logical()
+              ? fmt::format(" DROP PUBLICATION {0}; DROP SCHEMA IF EXISTS {0} CASCADE;", source.order.slot)
+              : "");
 }
 
 }  // namespace helium::sources

@@ -25,6 +25,7 @@ struct Source {
   state::UnixMillis cut_over_at = 0;
   bool has_run_after_cutover = false;
 
+  bool is_logical() const { return check.mode == wire::SourceMode::kLogical; }
   bool accepts(const std::string& risk) const { return std::ranges::count(order.options.accepted_risks, risk) > 0; }
 };
 HELIUM_FIELDS(Source, tenant, branch_id, order, encrypted_url, check, checked_at, operation_id, next_copy_at,

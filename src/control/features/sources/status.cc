@@ -58,7 +58,8 @@ SourceStatus describe_source(const Source& source, const Observation& seen, bool
       alert("source_lags", fmt::format("the branch was last current {} seconds ago", lag / 1000));
   }
   // The follower has newer values for these.
-  const std::set<std::string> monitored{"synchronous_standby", "unlimited_slot", "standby_disconnected"};
+  const std::set<std::string> monitored{"synchronous_standby", "unlimited_slot", "standby_disconnected", "stale_tables",
+                                        "unreadable_tables"};
   for (const auto* list : {&source.lasting_problems, &report.problems, &source.check.problems}) {
     for (const wire::SourceProblem& each : *list) {
       if ((each.level == wire::ProblemLevel::kRisk && source.accepts(each.id)) ||
