@@ -60,7 +60,7 @@ def recover(oracle, lsn):
 def test_branches_at_random_positions_equal_stock_recovery(own_api, servers, temp_dir, version):
     # The versions take turns, so that each combination of checksums and a standby occurs.
     checksums = ["-k"] if version % 2 else ["--no-data-checksums"] * (version >= 18)
-    source = servers.primary(version, checksums, wal_keep_size="4GB", allow_in_place_tablespaces="on", shared_buffers="4MB")
+    source = servers.primary(version, checksums, wal_keep_size="4GB", allow_in_place_tablespaces="on", shared_buffers="4MB", max_worker_processes=0)
     source.pgbench_init()
     oracle = servers.standby(source)
     oracle.stop()
