@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <string_view>
 #include <vector>
 
@@ -457,7 +458,7 @@ FROM ({branches}) o(catalog, oid, subid, kind, number, parent, name, link, owner
 
 }  // namespace
 
-std::string objects_query(int major_version) {
+std::string objects_query(int major_version, const std::set<std::string>& kinds) {
   std::vector<Branch> all;
   add_types(all);
   add_relations(all);
@@ -466,7 +467,10 @@ std::string objects_query(int major_version) {
   add_publications_and_privileges(all, major_version);
   add_other_objects(all);
   std::vector<std::string> branches;
-  for (const Branch& branch : all) branches.push_back(sql_of(branch));
+  for (const Branch& branch : all) {
+    const auto is_returned = [&](const std::string& kind) { return branch.kind.contains("'" + kind + "'"); };
+    if (kinds.empty() || std::ranges::any_of(kinds, is_returned)) branches.push_back(sql_of(branch));
+  }
   return fmt::format(kObjectsQuery, fmt::arg("user", kIsUserObject),
                      fmt::arg("branches", fmt::format("{}", fmt::join(branches, "\nUNION ALL "))));
 }

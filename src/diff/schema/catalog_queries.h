@@ -4,14 +4,15 @@
 
 #pragma once
 
+#include <set>
 #include <string>
 
 namespace helium::diff::schema {
 
 // Returns a row for each object: its address, the name of its Kind, its OID, its number, the address of its parent, its
 // name, the address of its link, and JSON objects with its properties, fingerprints and details. In those, null and
-// false stand for an absent entry.
-std::string objects_query(int major_version);
+// false stand for an absent entry. If `kinds` has names of kinds, objects of other kinds may be left out.
+std::string objects_query(int major_version, const std::set<std::string>& kinds = {});
 
 // Returns the address of an object, the address of what it depends on, and pg_depend.deptype.
 extern const char kDependenciesQuery[];

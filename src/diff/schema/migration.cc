@@ -68,6 +68,7 @@ Migration Migrator::run() && {
   for (std::string* script : {&result_.before, &result_.after})
     if (has_routines_ && script->contains("CREATE OR REPLACE "))
       script->insert(0, "SET LOCAL check_function_bodies = off;\n");
+  result_.is_dropped = removed_;
   return std::move(result_);
 }
 

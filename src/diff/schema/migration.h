@@ -28,6 +28,7 @@ struct Migration {
   std::vector<std::string> notes;  // sentences about harmless differences that remain, such as the order of columns
   // The columns of B that have the type text between the scripts (MigrationOptions::changed_columns).
   std::set<ObjectId> text_columns;
+  std::vector<bool> is_dropped;  // for each object of A. The scripts may create it again.
 };
 
 struct MigrationOptions {

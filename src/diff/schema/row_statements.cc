@@ -47,6 +47,7 @@ std::string RowStatements::key_condition(const Values& row, bool in_a) const {
 }
 
 void RowStatements::remove(const Values& old_row, uint64_t count) {
+  written_rows_ += count;
   if (!table_.key.empty()) {
     out_ += fmt::format("DELETE FROM {} WHERE {};\n", table_name(*table_.a), key_condition(old_row, true));
     return;
@@ -64,12 +65,14 @@ void RowStatements::update(const Values& old_row, const Values& new_row) {
     if (old_row[i] != new_row[i] && !column.is_generated)
       assignments.push_back(identifier(column.name) + " = " + row_literal(new_row[i], column.type));
   }
-  if (!assignments.empty())
-    out_ += fmt::format("UPDATE {} SET {} WHERE {};\n", table_name(*table_.b), join(assignments),
-                        key_condition(new_row, false));
+  if (assignments.empty()) return;
+  ++written_rows_;
+  out_ += fmt::format("UPDATE {} SET {} WHERE {};\n", table_name(*table_.b), join(assignments),
+                      key_condition(new_row, false));
 }
 
 void RowStatements::insert(const Values& new_row) {
+  ++written_rows_;
   std::vector<std::string> values;
   for (size_t i = 0; i < new_row.size(); ++i)
     if (!table_.columns[i].is_generated) values.push_back(row_literal(new_row[i], table_.columns[i].type));

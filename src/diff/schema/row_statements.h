@@ -24,6 +24,8 @@ class RowStatements {
   void update(const Values& old_row, const Values& new_row);
   void insert(const Values& new_row);
   void flush();
+  // Returns the number of rows that the statements so far delete, update or insert.
+  uint64_t written_rows() const { return written_rows_; }
 
  private:
   std::string table_name(const Relation& relation) const;
@@ -33,6 +35,7 @@ class RowStatements {
   const DiffTable& table_;
   std::string& out_;
   std::vector<std::string> held_;
+  uint64_t written_rows_ = 0;
   size_t used_bytes_ = 0;
   bool holds_inserts_ = false;
 };

@@ -47,26 +47,30 @@ class ScriptWriter {
     is_repair_ = repair.has_value();
     HELIUM_TRY(read_schemas());
     HELIUM_TRY(plan());
+    const Catalog original = is_repair_ ? comparison_.a : Catalog();
     // The migration begins with the state after `preparation`, so it undoes that by itself.
     const std::string preparation = prepare();
     const Migration migration = plan_migration(comparison_, options_);
     problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
 
     write_header(migration);
-    if (is_repair_)
+    if (is_repair_) {
       section("Other sessions cannot write these tables until the script ends",
               lock_repaired_tables(comparison_, plan_));
+      section("Check of the objects that the script alters", check_definitions(original, comparison_, migration));
+      section("Search path", add_safe_schemas_to_path(needed_schemas()));
+    }
     section("Triggers, rules and constraints that would interfere with the rows", preparation);
     if (is_repair_) HELIUM_TRY(write_checks());
     for (const size_t position : plan_.order | std::views::reverse) HELIUM_TRY(write_deletes(tables_[position]));
-    if (is_repair_)
-      section("Checks of the remaining rows",
-              (deleted_rows_ > 0 ? check_write_count(deleted_rows_) : "") + check_conversions(comparison_));
+    if (is_repair_) section("Checks of the remaining rows", end_counting_writes() + check_conversions(comparison_));
     std::string restoration;
     for (size_t i = 0; i < moved_.size(); ++i) restoration += set_rows_aside(moved_[i], i + 1);
     section("Schema", migration.before);
     section("Rows of the partitions that have changed", restoration);
+    if (is_repair_) out_ += begin_counting_writes();
     for (const size_t position : plan_.order) HELIUM_TRY(write_updates_and_inserts(tables_[position]));
+    if (is_repair_) section("Check that no other rows were written", end_counting_writes());
     section("Schema, after the rows", migration.after);
     write_sequences();
     out_ += "\nCOMMIT;\n";
@@ -112,7 +116,8 @@ class ScriptWriter {
   }
 
   Status write_checks() {
-    section("Checks that nothing has changed since", check_repaired_tables(comparison_, tables_));
+    section("Checks that nothing has changed since",
+            check_no_triggers(comparison_.a, plan_) + check_repaired_tables(comparison_, tables_));
     for (const DiffTable& table : summary_.tables) {
       RowChecks checks(table, out_);
       for (const Change change : {Change::kUpdate, Change::kDelete}) {
@@ -125,6 +130,10 @@ class ScriptWriter {
     }
     if (std::ranges::any_of(tables_, &TableWork::has_deletes)) out_ += begin_counting_writes();
     return {};
+  }
+
+  std::string end_counting_writes() {
+    return written_rows_ > 0 ? check_write_count(std::exchange(written_rows_, 0)) : "";
   }
 
   static ObjectId find(const std::map<uint32_t, ObjectId>& relations, const std::optional<Relation>& relation) {
@@ -207,14 +216,20 @@ class ScriptWriter {
       out_ +=
           "DO $$ BEGIN RAISE 'This script is incomplete. Add the changes that are listed above, and remove this line.'; END $$;\n\n";
     }
-    // Operators of extensions, and the bodies of functions that constraints call, need a search path.
+    const std::set<std::string> schemas = is_repair_ ? std::set<std::string>{"pg_temp"} : needed_schemas();
+    out_ += fmt::format("SET LOCAL search_path = pg_catalog, {};\n{}", join({schemas.begin(), schemas.end()}),
+                        kScriptSettings);
+    if (is_repair_) out_ += "SET LOCAL quote_all_identifiers = off;\nSET LOCAL jit = off;\n";
+  }
+
+  // Operators of extensions, and the bodies of functions that constraints call, need a search path.
+  std::set<std::string> needed_schemas() const {
     std::set<std::string> schemas{"public"};
     for (const Catalog* catalog : {&comparison_.a, &comparison_.b})
       for (const Object& object : catalog->objects)
         if (object.kind == Kind::kExtension && object.parent != kNone)
           schemas.insert(catalog->full_name(object.parent));
-    out_ += fmt::format("SET LOCAL search_path = pg_catalog, {};\n{}", join({schemas.begin(), schemas.end()}),
-                        kScriptSettings);
+    return schemas;
   }
 
   void section(std::string_view title, const std::string& sql) {
@@ -227,7 +242,6 @@ class ScriptWriter {
     RowStatements statements(*work.table, out_);
     HELIUM_TRY(for_each_row(*work.table, Change::kDelete, [&](const Values& old_row, const Values&, uint64_t count) {
       statements.remove(old_row, count);
-      deleted_rows_ += count;
       return Status();
     }));
     if (work.has_reinserts) {
@@ -235,11 +249,11 @@ class ScriptWriter {
           for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
             if (!work.is_reinserted(old_row, new_row)) return Status();
             statements.remove(old_row, 1);
-            ++deleted_rows_;
             return Status();
           }));
     }
     statements.flush();
+    written_rows_ += statements.written_rows();
     return {};
   }
 
@@ -267,6 +281,7 @@ class ScriptWriter {
           return {};
         }));
     statements.flush();
+    written_rows_ += statements.written_rows();
     return {};
   }
 
@@ -358,8 +373,8 @@ class ScriptWriter {
   MigrationOptions options_;
   std::vector<Problem> problems_;
   bool is_repair_ = false;
-  uint64_t deleted_rows_ = 0;
-  std::string notes_;  // comment lines for the start of a repair script
+  uint64_t written_rows_ = 0;  // since the last check of their number
+  std::string notes_;          // comment lines for the start of a repair script
   std::string out_;
 };
 

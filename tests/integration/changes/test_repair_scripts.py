@@ -103,3 +103,35 @@ def test_the_script_of_tables_undoes_schema_changes_without_losing_later_values(
     production.sql(script)
     assert production.sql("DELETE FROM list RETURNING id, nextval('item_id_seq') > 4") == "7|t"
     assert production.dump() == production.original
+
+
+@pytest.mark.long
+def test_a_script_respects_later_definitions_and_calls_no_overload(production):
+    production.both("""CREATE EXTENSION ltree; CREATE TABLE tree (path ltree PRIMARY KEY);
+                       CREATE TABLE tag (name varchar PRIMARY KEY, code int UNIQUE); INSERT INTO tag VALUES ('a', 1);
+                       CREATE VIEW amounts AS SELECT 1 AS n; CREATE FUNCTION one(int) RETURNS int RETURN 1;
+                       ALTER TABLE tag FORCE ROW LEVEL SECURITY""")
+    original = production.dump()
+    production.sql(run(production.branch, "undo", "transaction", production.both("INSERT INTO tree VALUES ('a.b')"), "--sql").stdout)
+    xid = production.both("""UPDATE item SET name = name || '!'; UPDATE tag SET code = 2; ALTER TABLE tag ALTER code SET DEFAULT 5;
+                             CREATE OR REPLACE VIEW amounts AS SELECT 2 AS n; CREATE OR REPLACE FUNCTION one(int) RETURNS int RETURN 2""")
+    script = run(production.branch, "undo", "transaction", xid, "--sql").stdout
+    for statement, later, earlier in (
+            ("ALTER TABLE review DROP CONSTRAINT review_item_fkey, ADD FOREIGN KEY (item) REFERENCES item ON DELETE %s", "RESTRICT", "CASCADE"),
+            ("ALTER TABLE item %s TRIGGER note", "DISABLE", "ENABLE"), ("ALTER TABLE tag %s FORCE ROW LEVEL SECURITY", "NO", ""),
+            ("ALTER TABLE tag ALTER code SET DEFAULT %s", 6, 5), ("CREATE OR REPLACE VIEW amounts AS SELECT %s AS n", 3, 2),
+            ("CREATE OR REPLACE FUNCTION one(int) RETURNS int RETURN %s", 3, 2)):
+        production.refuses(script, statement % later, statement % earlier, "the definition of an object")
+    for change, reversal, words in (
+            ("CREATE TRIGGER later AFTER UPDATE ON tag EXECUTE FUNCTION note()", "DROP TRIGGER later ON tag", "enabled since"),
+            ("CREATE RULE later AS ON UPDATE TO tag DO DELETE FROM review", "DROP RULE later ON tag", "enabled since"),
+            ("CREATE TABLE later (code int REFERENCES tag (code) ON UPDATE CASCADE); INSERT INTO later VALUES (2)", "DROP TABLE later", "other rows")):
+        production.refuses(script, change, reversal, words)
+
+    trap = "LANGUAGE plpgsql AS $$BEGIN RAISE 'an overload has run'; END$$"
+    production.sql(f"""CREATE ROLE intruder; GRANT CREATE ON SCHEMA public TO intruder; SET ROLE intruder;
+                       CREATE FUNCTION num_nulls(int) RETURNS int {trap}; CREATE FUNCTION equals(varchar, varchar) RETURNS bool {trap};
+                       CREATE OPERATOR = (function = equals, leftarg = varchar, rightarg = varchar)""")
+    production.sql(script)
+    production.sql("DROP OWNED BY intruder")
+    assert production.dump() == original
