@@ -106,6 +106,7 @@ def test_a_new_column_or_a_lost_mask_leaves_the_old_generation(api):
     outsider = api.cluster.key("outsider", "--project", masked.project_id)
     for method, route, body in (("GET", "masking_rules", None), ("GET", "masking_columns", None), ("POST", "refresh", {}),
                                 ("PATCH", "masking_rules", {"masking_rules": []}),
+                                ("PATCH", "refresh", {"schedule": [], "max_age_seconds": 77}),
                                 ("PATCH", "refresh", {"schedule": [{"frequency": "hourly"}]})):
         outsider.expect_error(403, method, f"{masked.path}/{route}", body)
     outsider.expect_error(403, "POST", f"{masked.project}/branch_copies", {"kind": "anonymized", "source_branch_id": masked.id})

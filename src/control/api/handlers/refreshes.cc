@@ -233,12 +233,12 @@ void update_refresh(Call& call, control::Operation& operation, state::Instant) {
   call.body.check_known_fields({"schedule", "max_age_seconds"});
   control::Refresh refresh = find_refresh(call);
   operation.shares = {operation.branch_id = refresh.branch_id};
+  const auto old_max_age = refresh.max_age_seconds;
   read_refresh_settings(call, call.body, refresh);
   // Ending the schedule reveals nothing, and must be possible after the origin is gone.
-  if (call.body["schedule"] && refresh.schedule.items.empty())
-    refresh.failed_at = 0;
-  else
-    call_on_origin(call, copy_of_branch(call));
+  const bool ends_schedule = call.body["schedule"] && refresh.schedule.items.empty();
+  if (!ends_schedule || refresh.max_age_seconds != old_max_age) call_on_origin(call, copy_of_branch(call));
+  if (ends_schedule) refresh.failed_at = 0;
   control::stage_refresh(call.cluster, refresh);
 }
 
