@@ -69,9 +69,18 @@ constexpr const char* kSkipUnloggedValues = R"(
     SELECT relation FROM pg_locks JOIN pg_database d ON d.oid = database
     WHERE datname = current_database() AND relation IS NOT NULL AND mode !~ '^(AccessShare|Row)'))";
 
-// The collations 950 and 951 are C and POSIX, which never change.
+// The collations 950 and 951 are C and POSIX, which never change. The functions of an index may rely on the
+// application's search path. They get it unless they would run as a superuser.
 constexpr const char* kRebuildCollatedIndexes = R"(
-  SELECT 'REINDEX INDEX ' || oid::regclass FROM pg_index JOIN pg_class ON oid = indexrelid
+  SELECT format('SELECT set_config(''search_path'', %L, true); REINDEX INDEX %s',
+    CASE relowner WHEN 10 THEN 'pg_catalog' ELSE concat_ws(', ', 'pg_catalog',
+      (SELECT nullif(btrim(substr(s, length('search_path=') + 1)), '') FROM pg_db_role_setting, unnest(setconfig) s
+       WHERE starts_with(s, 'search_path=') AND setrole IN (0, relowner)
+         AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+       ORDER BY setrole DESC, setdatabase DESC LIMIT 1),
+      '"$user", public', relnamespace::regnamespace,
+      (SELECT string_agg(DISTINCT extnamespace::regnamespace::text, ', ') FROM pg_extension)) END, oid::regclass)
+  FROM pg_index JOIN pg_class ON oid = indexrelid
   WHERE oid >= 16384 AND relkind = 'i' AND relpersistence = 'p' AND indisvalid AND (
     NOT indcollation::oid[] <@ '{0, 950, 951}' OR concat(indexprs, indpred) ~ ':inputcollid (?!(0|950|951) )'))";
 
@@ -98,6 +107,7 @@ Status roll_back_prepared_transactions(const HostPort& postgres, PgConnection& m
 }
 
 // The roles change in one transaction, because a repeated adoption could not tell which of them had been superusers.
+// Those get BYPASSRLS, because their queries, views and functions would otherwise silently return fewer rows.
 Status adopt_roles(EndpointSpec spec, PgConnection& main) {
   const bool is_cutover = spec.adoption->is_cutover;
   // The start gives the owners the rights of their project afterwards.
@@ -107,8 +117,8 @@ Status adopt_roles(EndpointSpec spec, PgConnection& main) {
                 main.query("BEGIN;" + fmt::format(kListNewOwners, !is_cutover, wire::kSuccessorOid)));
   HELIUM_TRY(main.query(
       "UPDATE pg_authid SET rolreplication = false WHERE rolreplication AND oid <> 10;"
-      "UPDATE pg_authid SET rolinherit = true, rolcreatedb = true, rolbypassrls = false, rolconnlimit = -1 WHERE rolsuper AND oid <> 10"));
-  HELIUM_TRY(demote_roles(spec, main, is_cutover ? BypassRls::kStays : BypassRls::kIsRemoved));
+      "UPDATE pg_authid SET rolinherit = true, rolcreatedb = true, rolbypassrls = true, rolconnlimit = -1 WHERE rolsuper AND oid <> 10"));
+  HELIUM_TRY(demote_roles(spec, main, BypassRls::kStays));
   for (const std::vector<std::string>& row : owners) {
     if (row[1] == "t") HELIUM_TRY(run_in_batches(main, fmt::format(kGrantObjectOwners, row[0], wire::kSuccessorOid)));
   }
@@ -163,7 +173,6 @@ Status remove_applier(const HostPort& postgres, PgConnection& main) {
 Status adopt_database(const EndpointSpec& spec, PgConnection& connection) {
   HELIUM_TRY(connection.query(kAdoptionSettings));
   HELIUM_TRY(reassign_local_objects(connection));
-  HELIUM_TRY(take_over_extension_objects(connection));
   HELIUM_TRY(without_event_triggers(connection, [&] { return run_in_batches(connection, kRevokeFileFunctions); }));
   if (!spec.adoption->is_cutover) {
     // An ordinary role can now replace the function of an event trigger, which a superuser's command would then run.
@@ -187,6 +196,10 @@ Status adopt_source_data(const EndpointSpec& spec) {
   HELIUM_TRY(run_in_batches(main, kCreatePostgresDatabase));
   HELIUM_TRY(remove_applier(spec.pg_address, main));
   HELIUM_TRY(reassign_shared_objects(main));
+  HELIUM_TRY(for_each_database(spec.pg_address, main, [](PgConnection& connection) -> Status {
+    HELIUM_TRY(connection.query(kAdoptionSettings));
+    return take_over_extension_objects(connection);
+  }));
   HELIUM_TRY(adopt_roles(spec, main));
   return for_each_database(spec.pg_address, main,
                            [&](PgConnection& connection) { return adopt_database(spec, connection); });

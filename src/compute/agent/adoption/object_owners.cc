@@ -56,6 +56,13 @@ constexpr const char* kReassignCatalog = R"(
     SELECT {database}, replace('{catalog}', '_metadata', '')::regclass, oid, 0, 'pg_authid'::regclass, {successor}, 'o'
     FROM changed WHERE {has_dependency};)";
 
+// A function that stays with cloud_admin may use tables and functions that an ordinary role can now replace.
+constexpr const char* kClearSecurityDefiner = R"(
+  UPDATE pg_proc SET prosecdef = false WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM pg_proc p WHERE oid >= 16384 AND proowner = 10 AND prosecdef
+      AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'e'))
+    FOR UPDATE SKIP LOCKED));)";
+
 constexpr const char* kReassignColumnsAndPolicies = R"(
   UPDATE pg_attribute SET attacl = {1} WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM pg_attribute
@@ -97,6 +104,7 @@ Status reassign_local_objects(PgConnection& connection) {
     const auto found = std::ranges::find_if(members, [&](const auto& row) { return row[0] == catalog.name; });
     sql += reassignment(catalog, kThisDatabase, found == members.end() ? "{}" : found->at(1));
   }
+  sql += kClearSecurityDefiner;
   sql += fmt::format(kReassignColumnsAndPolicies, wire::kSuccessorOid, reassigned_acl("attacl"), kThisDatabase);
   HELIUM_TRY(connection.query(sql));
   return {};

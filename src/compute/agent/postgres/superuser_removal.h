@@ -17,7 +17,8 @@ namespace helium::agent {
 Status remove_superusers(const EndpointSpec& spec, PgConnection& main);
 
 // These two functions are the steps of remove_superusers(). The first gives the objects of the extensions in one
-// database to cloud_admin. The second takes from all other roles the rights that give access to the server.
+// database to cloud_admin, and must run while their owners are still superusers. The second takes from all other roles
+// the rights that give access to the server.
 Status take_over_extension_objects(PgConnection& connection);
 enum class BypassRls { kIsRemoved, kStays };
 Status demote_roles(const EndpointSpec& spec, PgConnection& main, BypassRls bypass_rls);

@@ -5,6 +5,8 @@ namespace helium::api {
 void stage_catalog_of_copy(Call& call, const control::Catalog& source, const control::Catalog& in_use) {
   control::Catalog catalog{.roles = source.roles, .databases = source.databases, .sets_passwords = true};
   catalog.blocks_connections = source.blocks_connections || source.adoption.is_pending;
+  // The copy has the roles of an adopted source, although none of its own states needs an adoption.
+  if (source.adoption.is_needed_at(0)) catalog.adoption.end_lsn = 1;
   catalog.clears_passwords = catalog.clears_secrets = true;  // The copied schema has the options of foreign servers.
   for (auto& [name, role] : catalog.roles) {
     const std::string& owner = name;

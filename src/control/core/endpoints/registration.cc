@@ -96,6 +96,11 @@ Result<json> inherited_fields(const state::Cluster& cluster, const Endpoint& end
       is_target ||
       (catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on"));
   if (blocks_connections) effective["helium.outgoing_connections"] = "off";
+  // The owners of a source's data have BYPASSRLS, with which they can write a superuser's job into cron.job.
+  const bool has_source_roles = catalog.adoption.is_needed_at(0) || catalog.blocks_connections;
+  if (has_source_roles && (!inherited.superuser || catalog.forbids_superusers || catalog.clears_secrets ||
+                           catalog.secrets_cleared_lsn != 0))
+    effective["cron.enable_superuser_jobs"] = "off";
   // A temporary endpoint serves people who may only read, and rehearsals. Neither may have effects elsewhere.
   if (cluster.config.isolation.enabled && !is_temporary(endpoint) && !blocks_connections)
     fields["egress"] = endpoint.is_follower() ? cluster.config.isolation.source_egress : inherited.egress;
