@@ -4,7 +4,7 @@
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR PG_RECORDS_DIR
 //       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
 //       JSON with its roles and databases, then notes for the user. On failure, prints the error and exits with 1.
-//   export DIR PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
+//   export[-source] DIR PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
 //       Exports a timeline. Its output goes directly to the user.
 //   upgrade DIR PAGE_SERVICE ... CREDENTIALS OLD_BIN_DIR NEW_BIN_DIR NEW_PG_VERSION strict|forced|dry-run
 //       Exports a timeline as above, and leaves its upgraded form in DIR/new. Reads a JSON object with the settings
@@ -226,15 +226,20 @@ Result<nlohmann::json> copy_branch() {
   return run_copy_job(job, progress);
 }
 
+// The command is "export-source" for a state that an outside server wrote, which has no cloud_admin.
 Status export_to(const std::vector<std::string>& args) {
+  const bool has_source_roles = args[0] == "export-source";
   HELIUM_ASSIGN(const ExportSource source, open_export_source(args));
   for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
   HELIUM_ASSIGN(const std::string owner, export_timeline(source, args[1], interrupted));
-  helium::print_to(
-      stdout,
-      "Exported timeline '{0}' at Lsn {1} to '{2}'\n"
-      "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
-      args[5], to_string(source.lsn), args[1], owner, source.pg_version);
+  helium::print_to(stdout,
+                   "Exported timeline '{0}' at Lsn {1} to '{2}'\n"
+                   "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql {5} postgres\n",
+                   args[5], to_string(source.lsn), args[1], owner, source.pg_version,
+                   has_source_roles ? "-h 127.0.0.1 -U ROLE" : "-h /tmp -U cloud_admin");
+  if (has_source_roles)
+    helium::print_to(stdout,
+                     "The data has the roles, passwords and jobs of the source. Replace ROLE with one of its roles.\n");
   return {};
 }
 
@@ -248,7 +253,7 @@ int run(std::vector<std::string> args) {
     if (!done) helium::print_to(stdout, "{}", done.error().full_text());
     return done ? 0 : 1;
   }
-  if (args.size() == 10 && args[0] == "export") {
+  if (args.size() == 10 && (args[0] == "export" || args[0] == "export-source")) {
     const Status done = export_to(args);
     if (!done) helium::print_to(stderr, "error: {}\n", done.error().full_text());
     return done ? 0 : 1;

@@ -111,7 +111,13 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
 
 Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
   const auto counts = [&](const Endpoint& each) { return each.tenant == tenant && !is_job_endpoint(each); };
-  if (std::ranges::count_if(point_in_time_endpoints(cluster), counts) < kPointsPerProject) return {};
+  auto points = std::ranges::count_if(point_in_time_endpoints(cluster), counts);
+  // An unfinished adopted copy runs a primary for a reader that has no endpoint yet.
+  if (const state::TenantConfig* project = cluster.config.find_tenant(tenant)) {
+    for (const state::TimelineConfig& each : project->timelines)
+      points += is_adopted_copy(each.branch) && each.awaits_catalog && !each.branch.deleted;
+  }
+  if (points < kPointsPerProject) return {};
   return fail(kNotAllowed,
               fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));

@@ -29,6 +29,10 @@ SHOP = """
     GRANT SELECT, UPDATE (cost) ON item TO app; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO app;
     ALTER ROLE postgres PASSWORD 'production'; ALTER ROLE postgres SET work_mem = '7MB'; CREATE EXTENSION dblink"""
 
+FORCED_POLICY = """
+    CREATE TABLE guarded AS SELECT 1 AS n; ALTER TABLE guarded ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+    CREATE VIEW all_guarded AS TABLE guarded; GRANT SELECT ON all_guarded TO app"""
+
 
 def production(servers, version=15, **settings):
     server = servers.primary(version, max_prepared_transactions=2, log_connections="on", **settings)
@@ -100,6 +104,10 @@ def test_the_roles_and_triggers_of_a_source_gain_nothing(own_api, servers, versi
     server.sql("""
         CREATE USER boss SUPERUSER; CREATE USER deputy IN ROLE postgres, boss; CREATE USER shell CREATEROLE IN ROLE pg_execute_server_program;
         CREATE USER cloud_admin PASSWORD 'production' ROLE app; CREATE ROLE helium_owner ROLE app; CREATE ROLE source_helium_owner;
+        CREATE FUNCTION native(int) RETURNS int SECURITY DEFINER LANGUAGE internal AS 'int4abs';
+        GRANT CREATE ON DATABASE postgres TO app; GRANT CREATE ON SCHEMA public TO app; SET ROLE app; CREATE EXTENSION tcn;
+        CREATE FUNCTION who() RETURNS text SECURITY DEFINER RETURN user; ALTER EXTENSION tcn ADD FUNCTION who();
+        CREATE VIEW verifiers AS TABLE pg_authid; ALTER EXTENSION tcn ADD VIEW verifiers; RESET ROLE;
         GRANT EXECUTE ON FUNCTION pg_read_file(text) TO app; SET ROLE boss; CREATE EXTENSION hstore; CREATE TABLE of_boss ();
         CREATE FUNCTION trap() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'the trigger has fired'; END$$;
         CREATE EVENT TRIGGER trap ON ddl_command_start EXECUTE FUNCTION trap(); ALTER EVENT TRIGGER trap ENABLE ALWAYS""")
@@ -116,6 +124,9 @@ def test_the_roles_and_triggers_of_a_source_gain_nothing(own_api, servers, versi
     assert_adopted(child)
     assert child.sql("SELECT user", dbname="postgres") == 'the \\1 "root'
     child.sql("ALTER TABLE item ADD note text; DROP TABLE of_boss")
+    assert child.sql("SELECT ARRAY[who(), viewowner::text] FROM pg_views WHERE viewname = 'verifiers'") == ["app", "app"]
+    assert child.sql("SELECT proowner FROM pg_proc WHERE proname = 'akeys'") == 10
+    assert child.sql("SELECT prosecdef FROM pg_proc WHERE proname = 'native'") is False
     assert child.sql("""SELECT array_agg(rolname::text) FROM pg_roles WHERE rolname !~ '^pg_' AND (pg_has_role(oid, 10::oid, 'MEMBER')
         OR pg_has_role(oid, 'pg_execute_server_program', 'MEMBER') OR has_function_privilege(oid, 'pg_read_file(text)', 'EXECUTE'))""") == ["cloud_admin"]
     assert not child.sql("SELECT pg_has_role('app', 'helium_owner', 'MEMBER')")
@@ -163,6 +174,8 @@ def test_no_job_runs_although_the_adoption_is_killed(own_api, servers):
         CREATE SERVER back FOREIGN DATA WRAPPER postgres_fdw; CREATE USER MAPPING FOR postgres SERVER back OPTIONS (user 'app', password 'production');
         CREATE FUNCTION slow(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS
           $$BEGIN IF to_regrole('cloud_admin') IS NOT NULL THEN PERFORM pg_sleep(1.5); END IF; RETURN $1; END$$;
+        CREATE EXTENSION unaccent; CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT unaccent($1)';
+        CREATE INDEX ON item (plain(name));
         CREATE INDEX slow ON item (slow(name))""")
     main = Followed.add(own_api, server.url(), accepted_risks=["collation_version"])
     # With connections allowed, only the adoption itself protects production.
@@ -182,13 +195,23 @@ def test_no_job_runs_although_the_adoption_is_killed(own_api, servers):
     child.sql(f"SELECT dblink_connect('{way_back(server)}')")
     assert "application_name=way_back" in server.log.read_text()
 
+    # BYPASSRLS lets the owner write a superuser's job, but only the owner's own job runs.
+    child.sql("CREATE TABLE ran_as (name text)")
+    child.sql("""INSERT INTO cron.job (jobid, schedule, command, nodeport, username)
+                 SELECT 100 + n, '* * * * *', 'INSERT INTO ran_as VALUES (user)', 1, name
+                 FROM unnest('{cloud_admin, postgres}'::text[]) WITH ORDINALITY u (name, n)""")
+    wait_until(lambda: child.sql("SELECT count(*) FROM ran_as"), 180, "the job", interval=1)
+    assert child.sql("SELECT array_agg(DISTINCT username) FROM cron.job_run_details WHERE jobid > 100") == ["postgres"]
+
 
 @pytest.mark.long
 def test_a_cutover_keeps_passwords_and_its_past_is_still_adopted(own_api, servers):
     server = production(servers)
     main = Followed.add(own_api, server.url())
     server.sql("BEGIN; INSERT INTO item (name) VALUES ('prepared'); SET ROLE app; PREPARE TRANSACTION 'open'")
+    server.sql(FORCED_POLICY)
     before = catch_up(server)
+    snapshot = own_api("POST", main.path + "/snapshot")["snapshot"]["id"]
     server.stop()
     wait_until(lambda: own_api.send("POST", main.project + "/source/cutover", {})[0] < 300, 120, "the cutover")
     path = f"{main.project}/connection_uri?role_name=postgres&database_name=postgres"
@@ -203,6 +226,16 @@ def test_a_cutover_keeps_passwords_and_its_past_is_still_adopted(own_api, server
     assert_adopted(main.child(parent_lsn=before))
     with psycopg.connect(own_api("GET", f"{path}&lsn={before}")["uri"], password="production") as past:
         assert len(past.execute("TABLE item").fetchall()) == 2
+        assert past.execute("TABLE guarded").fetchall() == [(1,)]
+
+    restore = f"{main.project}/snapshots/{snapshot}/restore"
+    preview = Branch(own_api, own_api("POST", restore, {}))
+    assert "same request" in own_api.expect_error(422, "POST", preview.path + "/finalize_restore", {})
+    own_api("POST", restore, {"finalize_restore": True})
+    assert main.sql("SELECT count(*) FROM all_guarded", user="app") == 1
+    assert main.sql("SELECT gid FROM pg_prepared_xacts") == "open"
+    with pytest.raises(psycopg.Error, match="could not establish connection"):
+        main.sql("SELECT dblink_connect('host=127.0.0.1 port=1 password=x')")
 
 
 @pytest.mark.long

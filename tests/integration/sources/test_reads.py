@@ -2,6 +2,8 @@
 Method: compare with what the test itself has committed on a stock server.
 """
 
+from concurrent.futures import ThreadPoolExecutor, wait
+
 import psycopg
 import pytest
 
@@ -9,7 +11,7 @@ from harness.cluster import wait_until
 from harness.control_plane import Branch
 from harness.sandboxes import cluster_of_superusers, isolation_options
 from harness.sources import Followed, own_api, servers  # noqa: F401
-from test_adoption import assert_adopted, catch_up, production
+from test_adoption import FORCED_POLICY, assert_adopted, catch_up, production
 from test_diff_api import counts, helium, now, run_diff
 from test_mcp import connect, rows
 from test_row_history import history, versions
@@ -88,7 +90,8 @@ def test_masks_drills_and_exports(own_api, servers):
     assert "The drill succeeded" in main.cluster.helium("cluster", "drill")
     server.stop()
     server.data = server.data.with_name("exported")
-    main.cluster.helium("timeline", "export", "--tenant-id", main.project_id, "--branch-name", "main", "--to", str(server.data))
+    hint = main.cluster.helium("timeline", "export", "--tenant-id", main.project_id, "--branch-name", "main", "--to", str(server.data))
+    assert "cloud_admin" not in hint and "-U ROLE" in hint
     with server.trust():
         assert server.value("SELECT count(name) FROM item") == 2
 
@@ -97,6 +100,7 @@ def test_masks_drills_and_exports(own_api, servers):
 def test_copies_have_no_superusers_where_owners_are_superusers(servers):
     isolation_options("")  # Skips the test if sandboxes cannot run here.
     server = production(servers)
+    server.sql(FORCED_POLICY)
     with cluster_of_superusers(is_isolated=False) as cluster:
         main = Followed.add(cluster.api, server.url())
         assert_adopted(main.child())
@@ -105,3 +109,44 @@ def test_copies_have_no_superusers_where_owners_are_superusers(servers):
         assert_adopted(main.child())
         main.uri = helium(main, "branch", "connection-string").stdout.strip()
         assert_adopted(main)
+        assert main.sql("SELECT count(*) FROM guarded") == 1
+
+
+@pytest.mark.long
+def test_a_restricted_key_cannot_read_the_followed_branch(own_api, servers):
+    server = production(servers)
+    main = Followed.add(own_api, server.url())
+    state = {"branch_id": main.id, "lsn": catch_up(server)}
+    own_api("PATCH", main.path, {"branch": {"protected": False}})
+    agent = main.cluster.key("agent", "--project", main.project_id, "--branches-of", main.id)
+    uri = f"{main.project}/connection_uri?role_name=postgres&database_name=postgres&lsn={state['lsn']}"
+    for request in (("POST", main.project + "/diffs", {"from": state, "to": {"branch_id": main.id}}),
+                    ("POST", main.project + "/diffs", {"undo": state}),
+                    ("POST", main.project + "/row_histories", state | {"table": "item", "key": {"id": "1"}}),
+                    ("POST", main.path + "/sql_tickets", {}), ("GET", main.path + "/schema?db_name=postgres"),
+                    ("GET", main.path + "/roles/postgres/reveal_password"), ("GET", uri), ("GET", f"{uri}&branch_id={main.id}")):
+        assert agent.send(*request)[0] in (403, 404), request
+    with connect(own_api, agent.key) as tool:
+        tool.error("run_sql", branch="main", sql="TABLE item")
+    assert timeline_count(main) == 1
+
+
+@pytest.mark.long
+def test_concurrent_readers_start_a_limited_number_of_adoptions(own_api, servers):
+    server = production(servers)
+    main = Followed.add(own_api, server.url())
+    uris = []
+    for _ in range(11):
+        server.sql("UPDATE item SET cost = cost + 1")
+        uris.append(helium(main, "branch", "connection-string", "--lsn", catch_up(server)).stdout.strip())
+    # The proxy itself starts at most 8 points at once, so most sessions are opened first.
+    with ThreadPoolExecutor(7) as pool:
+        attempts = [pool.submit(psycopg.connect, uri) for uri in uris[:7]]
+        wait(attempts)
+        attempts += [pool.submit(psycopg.connect, uri) for uri in uris[7:]]
+    copies = timeline_count(main) - 1
+    for attempt in attempts:
+        if not attempt.exception():
+            attempt.result().close()
+    errors = [str(each.exception()) for each in attempts if each.exception()]
+    assert copies <= 8 and sum("limit of 8" in each for each in errors) == 3, set(errors)

@@ -25,6 +25,7 @@
 #include "control/store/etcd/replica.h"
 #include "node/endpoints/launcher.h"
 #include "control/core/branch_rules.h"
+#include "control/core/catalog/catalog.h"
 
 namespace helium::cli {
 namespace {
@@ -147,10 +148,12 @@ Status export_timeline(const ExportOptions& options) {
   HELIUM_ASSIGN(const clients::LeasedPoint point,
                 clients::lease_point_in_time(config, tenant->id, *branch, options.moment));
   const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
+  HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(cluster, branch->id));
   return state::exec_sibling_program(
       kTransferProgram,
-      {"export", options.to, to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
-       to_string(tenant->id), to_string(point.timeline), std::to_string(branch->pg_version), to_string(point.lsn),
+      {catalog.adoption.is_needed_at(point.lsn.bytes()) ? "export-source" : "export", options.to,
+       to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)), to_string(tenant->id),
+       to_string(point.timeline), std::to_string(branch->pg_version), to_string(point.lsn),
        to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 

@@ -92,6 +92,7 @@ void restore_snapshot(Call& call) {
     }
     if (call.body["target_branch_id"]) call.branch(target_id);
     or_throw(control::plan_branch(call.project(), operation, source.spec));
+    call.project().timelines.back().branch.source_branch_id = target_id;
     // Give the new branch the current passwords of the branch that it is meant to replace (the target), so that a
     // password that was changed since the snapshot does not become valid again. The passwords of a protected target are
     // never copied.
@@ -99,7 +100,6 @@ void restore_snapshot(Call& call) {
     const bool uses_target_passwords = target != nullptr && !target->branch.is_protected;
     state::TimelineConfig& timeline =
         initialize_new_timeline(call, source, uses_target_passwords ? std::optional(target->id) : std::nullopt);
-    timeline.branch.source_branch_id = target_id;
     or_reject(control::rename_branch(call.project(), timeline, name.text(timeline.branch_name)));
     plan_endpoint(call, operation, timeline, {});
   });
@@ -124,7 +124,9 @@ void finalize_restore(Call& call) {
       reject_request(kNotAllowed,
                      "this branch was restored as the copy of a protected branch, so it lacks the passwords of "
                      "subscriptions and user mappings, and other secrets",
-                     "Restore the snapshot again, now that its branch is not protected.");
+                     catalog.blocks_connections
+                         ? "Restore the snapshot again, and finalize the restore in the same request."
+                         : "Restore the snapshot again, now that its branch is not protected.");
     or_throw(control::inherit_catalog(call.cluster, call.project(), restored, catalog, target.id));
   });
 }

@@ -288,16 +288,28 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const state::TimelineConfig* const ancestor =
       child.ancestor_id ? &state::current_timeline_of(tenant, *tenant.find_timeline(*child.ancestor_id)) : nullptr;
-  catalog.adoption = inherit_adoption(catalog.adoption, point, ancestor != nullptr && replaced == ancestor->id);
-  const bool is_copy_of_source = (catalog.adoption.is_pending && !catalog.adoption.is_cutover) ||
-                                 (ancestor != nullptr && ancestor->branch.has_source);
+  // A branch stays production when it is restored. A restored snapshot has a source_branch_id until it is finalized.
+  const bool is_production = in_use.adoption.is_cutover && child.branch.source_branch_id.empty();
+  catalog.adoption.is_cutover |= is_production;
+  catalog.adoption = inherit_adoption(catalog.adoption, point, is_production);
+  // A state that is not adopted is production's own past, even if a snapshot or another branch has preserved it.
+  const bool repeats_cutover = is_production && catalog.adoption.is_pending;
+  if (repeats_cutover) {
+    catalog = {.adoption = catalog.adoption};
+    catalog.roles = in_use.roles;
+    catalog.databases = in_use.databases;
+    catalog.seen_lsn = in_use.seen_lsn;
+  }
+  const bool is_copy_of_source =
+      !repeats_cutover && (catalog.adoption.is_pending || (ancestor != nullptr && ancestor->branch.has_source));
   // A catalog that already blocks connections has none of the source's passwords.
-  const bool is_copy_of_protected = is_untrusted_copy || (is_copy_of_source && !catalog.blocks_connections) ||
-                                    (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
+  const bool is_copy_of_protected =
+      is_untrusted_copy || (is_copy_of_source && !catalog.blocks_connections) ||
+      (!repeats_cutover && child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
   catalog.blocks_connections |= is_copy_of_source;
   catalog.clears_passwords |= is_copy_of_source;
   catalog.sets_passwords |= catalog.adoption.is_pending;
-  const bool is_past = child.creation && !child.creation->exact;
+  const bool is_past = repeats_cutover || (child.creation && !child.creation->exact);
   catalog.clears_passwords |= is_copy_of_protected || point < catalog.cleared_lsn;
   // A child of a state that still has the secrets must do what its ancestor's first primary does.
   catalog.clears_secrets |= point < catalog.secrets_cleared_lsn;

@@ -13,6 +13,7 @@
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/command_operations.h"
 #include "control/core/operations/named_lock.h"
+#include "control/core/quotas.h"
 
 namespace helium::control {
 namespace {
@@ -52,6 +53,7 @@ Result<TenantTimelineId> find_or_create_adopted_copy(state::Cluster& cluster, co
     state::TenantConfig* tenant = cluster.config.find_tenant(reader.tenant);
     if (tenant == nullptr) return fail(kObjectNotFound, "project not found");
     HELIUM_TRY(check_not_deleted(*tenant));
+    if (!is_job_endpoint(reader)) HELIUM_TRY(check_point_limit(cluster, reader.tenant));  // Jobs have their own limit.
     HELIUM_TRY(plan_hidden_snapshot(*tenant, operation, spec, kAdoptedCopyPrefix, reader.branch_id, label));
     tenant->timelines.back().branch.created_at = now.at;
     // Readers with different rights share the copy, so it has neither secrets nor superusers.
