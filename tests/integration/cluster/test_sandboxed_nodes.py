@@ -173,7 +173,7 @@ def test_a_logical_follower_reaches_its_primary_on_another_node(cluster, outside
     cluster.join("b", "compute")
     cluster.wait_until_healthy()
     [target] = cluster.host.disk.glob(".helium/endpoints/target-*")
-    cluster.helium("endpoint", "move", target.name, "b")
+    wait_until(lambda: cluster.run("endpoint", "move", target.name, "b", check=False).returncode == 0, 60, "the new node to take it", interval=1)
     source.sql("INSERT INTO t VALUES (1)")
     main.catch_up(source)
     cluster.hosts["b"].crash()

@@ -42,7 +42,7 @@ class Database:
         # PostgreSQL 14 has this grant from the start, and pg_dump prints it only for a schema that was created again.
         entries, ignored = [], ("", "--", "GRANT ALL ON SCHEMA public TO PUBLIC;" if self.version == 14 else "")
         for entry in re.sub(r"(?m)^(\\(un)?restrict|SET |-- Dumped|-- PostgreSQL).*", "", result.stdout).split("\n--\n-- "):
-            lines = [line for line in entry.splitlines() if line not in ignored]
+            lines = [line for line in entry.splitlines() if line not in ignored and "SET (pg_attver=" not in line]  # PostgreSQL 19 sets it.
             if lines and not re.match(r"Name: helium\w*; Type: EVENT TRIGGER", lines[0]):
                 entries.append(lines[:1] + sorted(lines[1:]) if re.search("Type: (TABLE DATA|ACL|DEFAULT ACL)", lines[0]) else lines)
         return [line for entry in sorted(entries) for line in entry]
@@ -137,11 +137,11 @@ IS_BALANCED = "SELECT (SELECT sum(balance) FROM account) = (SELECT coalesce(sum(
 @contextlib.contextmanager
 def in_background(database, step):
     """Repeats step(connection) in a thread. An exception fails the test."""
-    stop, errors = threading.Event(), []
+    stop, errors, connection = threading.Event(), [], database.connect()
 
     def run():
         try:
-            with database.connect() as connection:
+            with connection:
                 while not stop.wait(0.02):
                     step(connection)
         except Exception as error:
@@ -154,7 +154,7 @@ def in_background(database, step):
     finally:
         stop.set()
         thread.join()
-    assert not errors
+        assert not errors
 
 
 def pay(connection):

@@ -76,8 +76,7 @@ std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, co
                                        const PendingWork& pending) {
   std::vector<Endpoint> endpoints;
   for (const Endpoint& endpoint : registered) {
-    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time && !state::serves_source(endpoint))
-      endpoints.push_back(endpoint);
+    if (endpoint.timeline == timeline.id && !endpoint.is_point_in_time) endpoints.push_back(endpoint);
   }
   for (const Endpoint& endpoint : pending.endpoints) {
     if (endpoint.branch_id != timeline.branch.id || endpoint.mode == EndpointMode::kStatic) continue;
@@ -139,7 +138,8 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
     route.dir = endpoint.name;
     route.node = node_of(cluster.config, endpoint);
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();
-    route.disabled = endpoint.api_settings.is_disabled;
+    // The relay needs these routes to connect a follower to its target primary. The proxy admits no client to them.
+    route.disabled = endpoint.api_settings.is_disabled || state::serves_source(endpoint);
     put(endpoint.id());
   }
   return is_complete;
