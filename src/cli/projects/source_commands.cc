@@ -193,8 +193,9 @@ Status cut_over(const ProjectClient& project) {
     if (source_arguments.only_rehearses)
       return print_result(
           rehearsal,
-          fmt::format("The rehearsal runs on branch '{}', which expires in a day. Try your application there.{}",
-                      field_text(rehearsal.at("branch"), "name"), notes));
+          fmt::format(
+              "The rehearsal runs on branch '{}', which expires in a day.\nTry your application with its new password, from 'helium branch connection-string NAME'.{}",
+              field_text(rehearsal.at("branch"), "name"), notes));
     HELIUM_TRY(project.api.change("DELETE", project.path_of(rehearsal.at("branch"))));
     print_progress("The rehearsal has succeeded.{}", notes);
     if (rehearsal.at("source").value("is_standby", false))
@@ -203,9 +204,11 @@ Status cut_over(const ProjectClient& project) {
     if (rehearsal["source"]["mode"] == "physical") HELIUM_TRY(wait_for_source_shutdown(project));
   }
   HELIUM_ASSIGN(const json response, request_cutover(project, path));
-  return print_result(response, fmt::format("Branch '{}' now accepts writes, at {}. Do not start the old server again.",
-                                            field_text(response.at("branch"), "name"),
-                                            field_text(response.at("endpoints").at(0), "host")));
+  return print_result(
+      response,
+      fmt::format(
+          "Branch '{}' now accepts writes, at {}. 'helium branch connection-string' prints its URL.\nKeep all clients away from the old server.",
+          field_text(response.at("branch"), "name"), field_text(response.at("endpoints").at(0), "host")));
 }
 
 }  // namespace

@@ -73,9 +73,10 @@ Result<bool> check_physical(SourceConnection& server, const wire::SourceOrder& o
   const auto md5 =
       server.query_row("SELECT left(string_agg(rolname, ', '), 1000) FROM pg_authid WHERE rolpassword LIKE 'md5%'", 1);
   if (!md5)
-    check.problems.push_back({"cutover_md5", kNote,
-                              "After a cutover, roles with MD5 passwords need new ones. A superuser can list them.",
-                              "SELECT rolname FROM pg_authid WHERE rolpassword LIKE 'md5%';"});
+    check.problems.push_back(
+        {"cutover_md5", kNote,
+         "If any role has an MD5 password, it needs a new one after a cutover. A superuser can list them.",
+         "SELECT rolname FROM pg_authid WHERE rolpassword LIKE 'md5%';"});
   else if (!md5->front().empty())
     check.problems.push_back(
         {"cutover_md5", kNote,

@@ -23,7 +23,8 @@ struct LockedSource {
 
   sources::Source& active() {
     if (source.is_removed || source.cut_over_at != 0)
-      reject_request(kNotAllowed, "the project no longer follows its source");
+      reject_request(kNotAllowed, "the project no longer follows its source",
+                     "To follow the server again, add it as a new project.");
     return source;
   }
 

@@ -18,7 +18,7 @@ SourceStatus describe_source(const Source& source, const Observation& seen, bool
       alert(
           "source_after_cutover",
           status.error =
-              "the old server has accepted writes after the cutover, and Helium does not have them. Stop it, and run 'helium source remove'.");
+              "the old server has been open for writes after the cutover, and Helium has none that were made there. Stop it, and run 'helium source remove'.");
     return status;
   }
   if (source.is_removed) {
