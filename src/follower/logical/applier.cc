@@ -25,6 +25,9 @@ Treatment choose_treatment(const Table& before, const Table& after, bool has_str
   if (!has_stream || before.membership.empty() || before.membership != after.membership)
     return is_unaltered ? Treatment::kCompare : Treatment::kCopy;
   if (is_unaltered) return Treatment::kApply;
+  // A cast to a type outside pg_catalog could run a user's function on the source.
+  for (const size_t column : after.key)
+    if (after.columns[column].key_type.contains('.')) return Treatment::kCopyIfChanged;
   return before.has_key() && before.key_version == after.key_version ? Treatment::kRefetch : Treatment::kCopyIfChanged;
 }
 

@@ -45,6 +45,7 @@ class LogicalFollower {
       const wire::SourceOrder order = *context_.exchange.order();
       if (order.options != context_.order.options) return {};
       context_.order = order;
+      HELIUM_TRY(create_publication(*context_.source, order));
       HELIUM_ASSIGN(const bool has_slot, has_usable_slot(context_));
       context_.must_disconnect = false;
       HELIUM_TRY(check_health(context_.exchange, order, !has_slot));
@@ -79,7 +80,7 @@ class LogicalFollower {
     if (!target) return fail(std::move(target).error().context("open the database in Helium"));
     context_.target = std::move(*target);
     HELIUM_ASSIGN(state_, read_state(*context_.target));
-    return create_publication(source, context_.order.slot);
+    return {};
   }
 
   bool has_request(const wire::SourceOrder& order) const {
@@ -113,6 +114,7 @@ class LogicalFollower {
     if (options.is_final) {
       HELIUM_ASSIGN(const Problems writers, find_writers(*context_.source));
       if (!writers.empty()) return complete_request(writers);
+      HELIUM_ASSIGN(written_rows_, count_written_rows(*context_.source));
     }
 
     const auto started_at = Clock::now();
@@ -129,18 +131,44 @@ class LogicalFollower {
         Clock::now() + (has_read_everything ? kStaleCopyTime : std::max(kStaleCopyTime, time * kPauseFactor));
     if (has_lost_slot) next_new_slot_ = Clock::now() + time * kPauseFactor;
     complete_until_ = start.time;
-    HELIUM_ASSIGN(const Problems writers, options.is_final ? find_writers(*context_.source) : Problems());
-    return is_requested ? complete_request(writers) : Status();
+    HELIUM_ASSIGN(const Problems problems, options.is_final ? check_final_sync() : Problems());
+    return is_requested ? complete_request(problems) : Status();
   }
 
-  Status complete_request(const Problems& writers) {
-    HELIUM_ASSIGN(written_rows_, count_written_rows(*context_.source));
-    cutover_problems_ = writers;
+  // Returns blockers if the source may have changed after the snapshot, and otherwise notes on what was not copied.
+  Result<Problems> check_final_sync() {
+    // The order matters: a session that has written is either still connected, or has reported its statistics.
+    HELIUM_ASSIGN(Problems writers, find_writers(*context_.source));
+    HELIUM_ASSIGN(const uint64_t written_rows, count_written_rows(*context_.source));
+    HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+    if (written_rows != written_rows_ || now.schema_version != state_.schema_version ||
+        now.server_start != state_.server_start)
+      writers.push_back({"late_write", wire::ProblemLevel::kBlocker,
+                         "A session wrote to the source while Helium applied the last changes."});
+    if (!writers.empty()) return writers;
+    return find_omitted_contents(*context_.source);
+  }
+
+  // Returns the materialized views that can be read on the source, but not in the target.
+  Result<std::string> list_unreadable_views(const Catalog& catalog) {
+    std::vector<std::string> names;
+    for (size_t id = 0; id < catalog.size(); ++id) {
+      if (!catalog[id].has_detail("populated")) continue;
+      HELIUM_ASSIGN(const Row view,
+                    context_.target->query_one("SELECT relispopulated FROM pg_class WHERE oid = $1::regclass",
+                                               {catalog.full_name(id)}));
+      if (!view.boolean(0)) names.push_back(catalog.full_name(id));
+    }
+    return list_names(names);
+  }
+
+  Status complete_request(const Problems& problems) {
+    cutover_problems_ = problems;
     completed_request_ = context_.order.sync_request;
     return {};
   }
 
-  void report_problems(Problems problems) {
+  void report_problems(Problems problems, const std::string& unreadable_views) {
     for (wire::SourceProblem& problem : problems) problem.level = wire::ProblemLevel::kWarning;
     const auto add = [&](const char* id, const char* text, const std::string& names) {
       if (!names.empty()) problems.push_back({id, wire::ProblemLevel::kWarning, text + names + "."});
@@ -148,6 +176,8 @@ class LogicalFollower {
     add("omitted_objects",
         "These objects are left out, because they need a superuser or a missing extension: ", state_.omitted);
     add("different_objects", "The definitions of these objects differ from those on the source: ", state_.different);
+    add("unreadable_views",
+        "These materialized views cannot be read, because their refresh failed in Helium: ", unreadable_views);
     add("repaired_tables",
         "The last verification found other rows than on the source, and copied these tables again: ", state_.repaired);
     context_.exchange.update([&](wire::SourceReport& report) {
@@ -180,7 +210,8 @@ class LogicalFollower {
     const Tables tables = followed_tables(state_.tables, catalog);
     Sequences sequences;
     HELIUM_TRY(sequences.find(*context_.source, catalog));
-    report_problems(table_problems(tables, sequences.unreadable(), context_.order.options));
+    HELIUM_ASSIGN(const std::string unreadable_views, list_unreadable_views(catalog));
+    report_problems(table_problems(tables, sequences.unreadable(), context_.order.options), unreadable_views);
     HELIUM_ASSIGN(const wire::SourceCatalog roles, read_roles_and_database(*context_.target));
     context_.exchange.update([&](wire::SourceReport& report) { report.catalog = roles; });
     report_position(state_.position);

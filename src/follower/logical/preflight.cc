@@ -24,11 +24,22 @@ constexpr const char* kFindBlockers = R"(
                    format('GRANT CREATE ON DATABASE %I TO %I;', current_database(), current_user)
             WHERE NOT has_database_privilege(current_database(), 'CREATE'))";
 
+constexpr const char* kFindReservedSchema = R"(
+  SELECT 'reserved_schema', 'The source has a schema named helium, and Helium needs that name for itself.',
+         'ALTER SCHEMA helium RENAME TO another_name;' FROM pg_namespace WHERE nspname = 'helium')";
+
+constexpr const char* kFindRisks = R"(
+  SELECT 'superuser_role', 'The role is a superuser or can become one. The owner of a table can make a query of that table run a '
+         'function, which would have these rights. Use an ordinary role.', ''
+  WHERE EXISTS (SELECT FROM pg_roles WHERE rolsuper AND pg_has_role(session_user, oid, 'MEMBER')))";
+
 constexpr const char* kFindOmittedContents = R"(
   SELECT 'large_objects', 'Large objects are not copied.', '' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
   UNION ALL SELECT 'extension_tables', format('Rows that you have added to these tables of extensions are not copied: %s.',
                                               left(string_agg(id::regclass::text, ', '), 1000)), ''
             FROM pg_extension, unnest(extconfig) id HAVING count(*) > 0
+  UNION ALL SELECT 'unlogged_rows', format('The rows of these unlogged tables are not copied: %s.', left(string_agg(oid::regclass::text, ', '), 1000)), ''
+            FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u' HAVING count(*) > 0
   UNION ALL SELECT 'materialized_views', 'Helium computes materialized views itself, so their rows can differ from those of the source.', ''
             WHERE EXISTS (SELECT FROM pg_class WHERE relkind = 'm')
   UNION ALL SELECT 'one_database', format('Only the database %I is followed. Passwords, publications, subscriptions, and the settings '
@@ -39,6 +50,13 @@ constexpr const char* kFindWriters = R"(
          format('ALTER DATABASE %I SET default_transaction_read_only = on;', current_database())
   WHERE NOT EXISTS (SELECT FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
                     WHERE datname = current_database() AND setrole = 0 AND setting ~* '^default_transaction_read_only=(on|true|yes|1)$')
+  UNION ALL SELECT 'writable_role', format('The role %I overrides the read-only default.', rolname),
+                   format('ALTER ROLE %I IN DATABASE %I SET default_transaction_read_only = on;', rolname, current_database())
+            FROM pg_roles r WHERE rolcanlogin AND (NOT rolsuper OR current_setting('is_superuser')::bool) AND NOT (
+              SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, pg_database d, unnest(setconfig) setting
+              WHERE datname = current_database() AND setdatabase IN (0, d.oid) AND setrole = r.oid
+                AND setting ~* '^default_transaction_read_only=' ORDER BY setdatabase DESC LIMIT 1)::bool
+  UNION ALL SELECT 'track_counts', 'Helium needs track_counts = on to notice late writes.', '' WHERE NOT current_setting('track_counts')::bool
   UNION ALL SELECT 'sessions', format('These roles are still connected to the source: %s. Stop the applications.', string_agg(DISTINCT usename, ', ')),
                    format('SELECT pg_terminate_backend(pid) FROM unnest(ARRAY[%s]) pid;', string_agg(pid::text, ', '))
             FROM pg_stat_activity WHERE datname = current_database() AND usename IS NOT NULL
@@ -95,6 +113,15 @@ Problems table_problems(const Tables& tables, std::vector<std::string> unreadabl
   return problems;
 }
 
+Status check_schema_names(Session& source) {
+  HELIUM_ASSIGN(const Problems found, query_problems(source, kFindReservedSchema, ProblemLevel::kBlocker));
+  return found.empty() ? Status() : fail(ErrorCode::kInvalid, found[0].message + " " + found[0].fix);
+}
+
+Result<Problems> find_omitted_contents(Session& source) {
+  return query_problems(source, kFindOmittedContents, ProblemLevel::kNote);
+}
+
 Result<Problems> find_writers(Session& source) { return query_problems(source, kFindWriters, ProblemLevel::kBlocker); }
 
 Result<uint64_t> count_written_rows(Session& source) {
@@ -121,6 +148,8 @@ Status preflight(const wire::SourceOrder& order, wire::SourceCheck& check) {
   HELIUM_ASSIGN(const Row size, source->query_one("SELECT pg_database_size(current_database())"));
   check.size_bytes = size.number(0);
   HELIUM_TRY(add(query_problems(*source, kFindBlockers, ProblemLevel::kBlocker, {order.slot})));
+  HELIUM_TRY(add(query_problems(*source, kFindReservedSchema, ProblemLevel::kBlocker)));
+  HELIUM_TRY(add(query_problems(*source, kFindRisks, ProblemLevel::kRisk)));
   Result<SourceConnection> replication = SourceConnection::open(options, {{"replication", "database"}});
   if (const auto identified = replication ? replication->query_row("IDENTIFY_SYSTEM", 1) : fail(replication.error()))
     check.system_id = identified->at(0);
@@ -135,7 +164,7 @@ Status preflight(const wire::SourceOrder& order, wire::SourceCheck& check) {
   if (!has_trigger)
     check.problems.push_back(
         {"dropped_key", ProblemLevel::kRisk,
-         "The role may not create an event trigger. So if a migration drops the primary key of a table, UPDATE and DELETE on that table fail until Helium has noticed the commit. That takes about a second while Helium is following. Set REPLICA IDENTITY FULL on a table before you drop its key."});
+         "The role may not create an event trigger. So if a migration drops the primary key of a table, UPDATE and DELETE on that table fail until Helium has noticed the commit. That takes about a second while Helium is following, and longer while the table is locked, as by CREATE INDEX CONCURRENTLY. Set REPLICA IDENTITY FULL on a table before you drop its key."});
 
   HELIUM_ASSIGN(const std::string description, describe_tables(*source, ""));
   Tables tables = parse_tables(description);
@@ -147,7 +176,7 @@ Status preflight(const wire::SourceOrder& order, wire::SourceCheck& check) {
   std::vector<std::string> sequences;
   for (const Row& row : rows) sequences.push_back(row.text(0));
   HELIUM_TRY(add(table_problems(tables, sequences, options)));
-  return add(query_problems(*source, kFindOmittedContents, ProblemLevel::kNote));
+  return add(find_omitted_contents(*source));
 }
 
 }  // namespace helium::follower::logical

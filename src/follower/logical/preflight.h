@@ -20,6 +20,11 @@ Status preflight(const wire::SourceOrder& order, wire::SourceCheck& check);
 Problems table_problems(const Tables& tables, std::vector<std::string> unreadable_sequences,
                         const wire::SourceOptions& options);
 
+// Returns kInvalid if the source has a schema whose name Helium uses in the target.
+Status check_schema_names(Session& source);
+// Returns a note for each kind of contents that is not copied.
+Result<Problems> find_omitted_contents(Session& source);
+
 // Returns a blocker for each way in which the source can still change.
 Result<Problems> find_writers(Session& source);
 // Returns the number of rows that the statistics count as inserted, updated or deleted.

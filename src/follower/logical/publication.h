@@ -14,12 +14,14 @@ namespace helium::follower::logical {
 Result<bool> may_create_event_trigger(Session& source);
 
 // Creates the publication and the event trigger unless they exist. A slot that is older than the publication cannot be
-// read, so it is dropped.
-Status create_publication(Session& source, const std::string& slot);
+// read, so it is dropped. Unless the risk dropped_key is accepted, it also restores a trigger that was dropped or
+// disabled, and returns kInvalid if it may not.
+Status create_publication(Session& source, const wire::SourceOrder& order);
 
 // Adds the tables that can be published, except for those that are locked.
 Status publish_tables(Session& source, const std::string& slot);
-Status unpublish_tables_without_identity(Session& source, const std::string& slot);
+// Returns the tables that could not be removed, each with the reason. It waits for the lock of at most one.
+Result<std::vector<std::string>> unpublish_tables_without_identity(Session& source, const std::string& slot);
 
 // Ends the session that uses the slot, and drops the slot if it exists.
 Status drop_slot(Session& source, const std::string& slot);

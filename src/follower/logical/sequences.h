@@ -21,6 +21,7 @@ class Sequences {
 
  private:
   std::vector<std::string> names_, statements_, unreadable_;
+  std::vector<uint32_t> oids_;  // In the order of `names_`.
 };
 
 }  // namespace helium::follower::logical

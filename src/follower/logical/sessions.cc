@@ -16,10 +16,17 @@ Result<SessionPointer> open_session(const Parameters& parameters) {
 Result<SessionPointer> open_source(const wire::SourceOptions& options) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(options));
   HELIUM_ASSIGN(SessionPointer session, open_session(parameters));
+  HELIUM_TRY(session->execute("SET default_transaction_read_only = on"));
   // The last two settings release the locks of a follower that hangs.
   HELIUM_TRY(session->execute(
       "SET lock_timeout = '200ms'; SET idle_in_transaction_session_timeout = '60s'; SET tcp_user_timeout = '60s'"));
   return session;
+}
+
+std::string from_relation(const std::string& name, uint32_t oid) {
+  // A view has no system columns. If it has an ordinary column tableoid, the unqualified name is ambiguous.
+  return " FROM ONLY " + name + " t CROSS JOIN (SELECT " + std::to_string(oid) +
+         "::oid AS tableoid) expected WHERE t.tableoid = tableoid";
 }
 
 Status run_generated(Session& session, const std::string& query, const diff::Values& parameters) {

@@ -18,7 +18,15 @@ using SessionPointer = std::unique_ptr<Session>;
 
 Result<SessionPointer> open_session(const Parameters& parameters);
 
-// The session waits only briefly for a lock, so that it gives up before a deadlock can end a transaction of the user.
+// A script that changes the source must begin with this statement.
+inline const std::string kAllowWrites = "SET TRANSACTION READ WRITE;";
+
+// Returns the FROM and WHERE clauses that read a relation as t. PostgreSQL refuses to parse them if a view has taken
+// the name, so that the view's code never runs.
+std::string from_relation(const std::string& name, uint32_t oid);
+
+// The session is read-only by default. It waits only briefly for a lock, so that it gives up before a deadlock can end
+// a transaction of the user.
 Result<SessionPointer> open_source(const wire::SourceOptions& options);
 
 // Runs the statements that `query` returns.

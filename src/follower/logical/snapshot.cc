@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include "diff/schema/read_catalog.h"
 #include "follower/logical/publication.h"
+#include "follower/logical/preflight.h"
 
 namespace helium::follower::logical {
 namespace {
@@ -17,6 +18,7 @@ constexpr const char* kEndLocking = "ROLLBACK TO locks; RELEASE locks";
 Result<Catalog> Snapshot::open(SlotLifetime lifetime, TargetState& state) {
   const wire::SourceOrder& order = context_.order;
   const std::string slot = order.slot + (lifetime == SlotLifetime::kTemporary ? "_snapshot" : "");
+  HELIUM_TRY(check_schema_names(*context_.source));  // A retry then creates no slot.
   HELIUM_TRY(drop_slot(*context_.source, slot));
   HELIUM_ASSIGN(reader_, open_source(order.options));
   HELIUM_TRY(
@@ -28,6 +30,7 @@ Result<Catalog> Snapshot::open(SlotLifetime lifetime, TargetState& state) {
   state.server_start = row.text(1);
   state.schema_version = row.text(2);
   HELIUM_TRY(reader_->execute(kBeginLocking));
+  HELIUM_TRY(check_schema_names(*reader_));
   const Result<std::string> tables = describe_tables(*reader_, order.slot);
   Result<Catalog> catalog = tables ? diff::schema::read_catalog(*reader_) : fail(tables.error());
   HELIUM_TRY(reader_->execute(kEndLocking));
@@ -40,16 +43,21 @@ Result<Catalog> Snapshot::open(SlotLifetime lifetime, TargetState& state) {
   return catalog;
 }
 
-Status Snapshot::read_table(const Table& table, const std::function<Status()>& read) {
-  HELIUM_TRY(reader_->execute(kBeginLocking));
-  const Status done = read();
+Status Snapshot::check_is_unchanged(const Table& table) {
   HELIUM_ASSIGN(const std::string description, describe_tables(*context_.source, context_.order.slot, table.oid));
   const Table current = parse_tables(description)[table.oid];
+  if (current.name == table.name && current.file == table.file && current.version == table.version) return {};
+  context_.copied_first.insert(table.oid);
+  return fail(ErrorCode::kTimeout, "table " + table.name + " was altered or truncated during the copy");
+}
+
+Status Snapshot::read_table(const Table& table, const std::function<Status()>& read) {
+  HELIUM_TRY(reader_->execute(kBeginLocking));
+  const Result<uint64_t> locked = reader_->execute("LOCK ONLY " + table.name + " IN ACCESS SHARE MODE");
+  HELIUM_TRY(check_is_unchanged(table));
+  const Status done = locked ? read() : Status(fail(locked.error()));
   if (!done && !reader_->last_error().sqlstate.empty()) context_.copied_first.insert(table.oid);
-  if (current.name != table.name || current.file != table.file || current.version != table.version) {
-    context_.copied_first.insert(table.oid);
-    return fail(ErrorCode::kTimeout, "table " + table.name + " was altered or truncated during the copy");
-  }
+  HELIUM_TRY(check_is_unchanged(table));  // The lock covers neither the schema's name nor the types of the columns.
   if (!done && !was_rejected(*context_.target))
     return fail(ErrorCode::kUnavailable, "copy table " + table.name + ": " + done.error().message);
   HELIUM_TRY(reader_->execute(kEndLocking));
@@ -70,8 +78,8 @@ void Snapshot::count_copied(size_t bytes) {
 
 Status Snapshot::copy(const Table& table, const TextRows& keys) {
   Session& target = *context_.target;
-  std::string query = "SELECT " + table.column_list() + " FROM ONLY " + table.name + " t";
-  if (!keys.empty()) query += " WHERE EXISTS (SELECT FROM " + keys.sql() + " WHERE " + table.key_condition() + ")";
+  std::string query = "SELECT " + table.column_list() + from_relation(table.name, table.oid);
+  if (!keys.empty()) query += " AND EXISTS (SELECT FROM " + keys.sql() + " WHERE " + table.key_condition() + ")";
   return read_table(table, [&]() -> Status {
     HELIUM_TRY(target.begin_copy(table.copy_in_statement()));
     HELIUM_TRY(reader_->copy_out("COPY (" + query + ") TO STDOUT", [&](std::string_view line) {
@@ -85,14 +93,13 @@ Status Snapshot::copy(const Table& table, const TextRows& keys) {
 
 Result<bool> Snapshot::equals_target(const Table& table) {
   const std::string query =
-      fmt::format(R"(SELECT count(*), sum(hashtextextended(ROW({})::text COLLATE "C", 0)) FROM ONLY {})",
-                  table.column_list(), table.name);
+      fmt::format(R"(SELECT count(*), sum(hashtextextended(ROW({})::text COLLATE "C", 0)) )", table.column_list());
   Row wanted;
   HELIUM_TRY(read_table(table, [&]() -> Status {
-    HELIUM_ASSIGN(wanted, reader_->query_one(query));
+    HELIUM_ASSIGN(wanted, reader_->query_one(query + from_relation(table.name, table.oid)));
     return {};
   }));
-  HELIUM_ASSIGN(const Row found, context_.target->query_one(query));
+  HELIUM_ASSIGN(const Row found, context_.target->query_one(query + " FROM ONLY " + table.name));
   return found.values == wanted.values;
 }
 

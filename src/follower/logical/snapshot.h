@@ -1,7 +1,8 @@
 // Snapshot reads the source as it was at one position of its WAL.
 //
 // It locks a table only while it reads it. PostgreSQL's snapshots do not cover TRUNCATE and ALTER TABLE, so each read
-// then checks that the table is still the same. Errors: kTimeout if it is not, and those of the sessions.
+// checks before and afterwards that the table is still the same. Errors: kTimeout if it is not, and those of the
+// sessions.
 
 #pragma once
 
@@ -27,6 +28,7 @@ class Snapshot {
   Result<bool> equals_target(const Table& table);
 
  private:
+  Status check_is_unchanged(const Table& table);
   Status read_table(const Table& table, const std::function<Status()>& read);
   void count_copied(size_t bytes);
 

@@ -135,8 +135,11 @@ class Sync {
     HELIUM_TRY(target_.execute("BEGIN"));
     HELIUM_TRY(run_generated(target_, kDropEverything));
     HELIUM_ASSIGN(old_catalog_, diff::schema::read_catalog(target_));
-    HELIUM_TRY(load(plan_schema(old_catalog_, CatalogOrigin::kTarget, catalog_).migration, {}));
+    const diff::schema::Migration migration = plan_schema(old_catalog_, CatalogOrigin::kTarget, catalog_).migration;
+    HELIUM_TRY(load(migration, {}));
+    // Another copy would give the same result. The recorded differences become a finding, and prevent a cutover.
     HELIUM_TRY(compare_schema());
+    if (state_.different.empty() && !migration.unsupported.empty()) state_.different = migration.unsupported[0].message;
     return {};
   }
 
@@ -239,6 +242,7 @@ class Sync {
   // Refreshes the materialized views that are empty here, or that have a new file on the source.
   Status refresh_views() {
     std::set<std::string> old_files;
+    std::vector<std::string> emptied;
     for (const diff::schema::Object& object : old_catalog_.objects) old_files.insert(object.detail("file"));
     for (size_t id = 0; id < catalog_.size(); ++id) {
       if (!catalog_[id].has_detail("populated")) continue;
@@ -248,8 +252,14 @@ class Sync {
       if (view.boolean(0) && old_files.contains(catalog_[id].detail("file")) && !options_.is_final) continue;
       // If the query fails, reading the view fails too, and does not return old rows.
       HELIUM_TRY(target_.execute("REFRESH MATERIALIZED VIEW " + name + " WITH NO DATA"));
-      HELIUM_TRY(attempt(target_, "REFRESH MATERIALIZED VIEW " + name));
+      emptied.push_back(name);
     }
+    // A view can read another one, even through a function. The follower reports those that remain empty.
+    for (size_t previous = 0; std::exchange(previous, emptied.size()) != emptied.size();)
+      for (const std::string& name : std::exchange(emptied, {})) {
+        HELIUM_ASSIGN(const bool is_filled, attempt(target_, "REFRESH MATERIALIZED VIEW " + name));
+        if (!is_filled) emptied.push_back(name);
+      }
     return {};
   }
 

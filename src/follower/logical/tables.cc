@@ -150,7 +150,7 @@ std::string schema_version_sql() {
        {std::pair("type", "typnamespace"), {"proc", "pronamespace"}, {"constraint", "connamespace"}})
     add(catalog, "oid", fmt::format("oid >= 16384 AND {} NOT IN (TABLE temporary_schemas)", schema));
   for (const char* catalog : {"enum", "extension", "default_acl", "publication", "publication_rel", "cast", "collation",
-                              "operator", "ts_config", "ts_dict"})
+                              "operator", "ts_config", "ts_dict", "event_trigger"})
     add(catalog, "oid", "oid >= 16384");
   add("namespace", "oid", "nspname !~ '^pg_'");
   add("ts_config_map", "mapcfg", "mapcfg >= 16384");

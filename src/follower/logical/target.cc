@@ -19,9 +19,11 @@ constexpr const char* kLocaleOptions[] = {"ENCODING",   "LC_COLLATE",     "LC_CT
 
 constexpr const char* kReadRoles = R"(
   SELECT rolname, rolcanlogin, rolinherit, rolbypassrls, rolcreatedb, rolsuper OR rolcreaterole OR rolreplication FROM pg_roles)";
+// The options are NULL before PostgreSQL 16.
 constexpr const char* kReadMemberships = R"(
-  SELECT pg_get_userbyid(roleid), pg_get_userbyid(member) FROM pg_auth_members m
-  WHERE NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}')";
+  SELECT pg_get_userbyid(roleid), pg_get_userbyid(member),
+         ' WITH INHERIT ' || bool_or((j->>'inherit_option')::bool) || ', SET ' || bool_or((j->>'set_option')::bool)
+  FROM pg_auth_members m, to_jsonb(m) j WHERE NOT j @> '{"inherit_option": false, "set_option": false}' GROUP BY roleid, member)";
 
 // The first owner of the database gets the OID of the successor, so that an adoption creates no other one. REPLICATION
 // marks it as a role whose attributes must be set.
@@ -52,7 +54,7 @@ Result<Parameters> read_memberships(Session& session) {
     const bool is_harmless = group == "pg_read_all_data" || group == "pg_write_all_data" || group == "pg_monitor";
     if ((is_reserved_role(group) && !is_harmless) || is_reserved_role(row.text(1))) continue;
     const std::string role = quote_identifier(group), member = quote_identifier(row.text(1));
-    statements["GRANT " + role + " TO " + member + ";"] = "REVOKE " + role + " FROM " + member + ";";
+    statements["GRANT " + role + " TO " + member + row.text(2) + ";"] = "REVOKE " + role + " FROM " + member + ";";
   }
   return statements;
 }

@@ -125,7 +125,7 @@ def service(temp_dir, version):
 @pytest.fixture
 def follow(service, own_api):
     def add(login=service, risks=(), **options):
-        return Target(service, Followed.add(own_api, login.url, accepted_risks=["dropped_key", *risks], **options))
+        return Target(service, Followed.add(own_api, login.url, accepted_risks=["dropped_key", "superuser_role", *risks], **options))
     return add
 
 

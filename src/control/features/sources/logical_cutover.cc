@@ -22,6 +22,21 @@ Result<wire::SourceReport> run_final_sync(state::Cluster& cluster, Source source
   }
 }
 
+// `notes` has the latest list of the contents that the logical mode never copies.
+Status refuse_losses(const Source& source, const wire::SourceReport& report,
+                     const std::vector<wire::SourceProblem>& notes) {
+  std::string losses;
+  for (const wire::SourceProblem& each : report.problems)
+    for (const char* id : {"unreadable_tables", "unreadable_views", "omitted_objects", "different_objects"})
+      if (each.id == id) losses += each.message + " ";
+  for (const wire::SourceProblem& each : notes)
+    for (const char* id : {"large_objects", "extension_tables", "unlogged_rows"})
+      if (each.id == id) losses += each.message + " ";
+  if (losses.empty() || source.accepts("incomplete_cutover")) return {};
+  return fail(kNotAllowed, "the branch lacks some contents of the source",
+              losses + "To cut over without them, accept the risk incomplete_cutover with 'helium source resume'.");
+}
+
 }  // namespace
 
 Status finish_logical_source(state::Cluster& cluster, Source& source, TimelineId timeline, bool is_forced) {
@@ -33,24 +48,16 @@ Status finish_logical_source(state::Cluster& cluster, Source& source, TimelineId
   HELIUM_ASSIGN(const wire::SourceReport report, run_final_sync(cluster, source, timeline));
   std::string advice;
   for (const wire::SourceProblem& each : report.cutover_problems)
-    advice += (advice.empty() ? "" : " ") + each.message + " " + each.fix;
+    if (each.level == wire::ProblemLevel::kBlocker)
+      advice += (advice.empty() ? "" : " ") + each.message + " " + each.fix;
   if (!advice.empty()) return fail(kNotAllowed, "the source can still change", advice);
-  HELIUM_TRY(check_is_complete(source, report));
+  HELIUM_TRY(refuse_losses(source, report, report.cutover_problems));
   source.order.written_rows = report.written_rows;
   return {};
 }
 
 Status check_is_complete(const Source& source, const wire::SourceReport& report) {
-  for (const auto* list : {&report.problems, &source.check.problems})
-    for (const wire::SourceProblem& each : *list) {
-      const bool is_loss = list == &report.problems ? each.id == "unreadable_tables" || each.id == "omitted_objects"
-                                                    : each.id == "large_objects";
-      if (is_loss && !source.accepts("incomplete_cutover"))
-        return fail(kNotAllowed, "the branch lacks some contents of the source",
-                    each.message +
-                        " To cut over without them, accept the risk incomplete_cutover with 'helium source resume'.");
-    }
-  return {};
+  return refuse_losses(source, report, source.check.problems);
 }
 
 }  // namespace helium::sources
