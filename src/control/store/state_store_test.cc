@@ -40,7 +40,7 @@ class StateTest : public testing::Test {
             {4},
             PendingCreation{false, Lsn(8), true},
             "parent",
-            {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"},
+            {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, true, "{}", "br-y"},
             true};
   }
   static Cluster stored_cluster() {
