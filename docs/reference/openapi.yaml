@@ -2465,7 +2465,7 @@ paths:
       tags: [Sources]
       summary: Check a source
       description: It changes nothing.
-      x-key: owner
+      x-key: member
       requestBody:
         required: true
         content:
@@ -2490,7 +2490,7 @@ paths:
       tags: [Sources]
       summary: Create a project that follows a source
       description: Its branch `main` can be branched when the operation has finished. If the copy fails, the project is deleted.
-      x-key: owner
+      x-key: member
       requestBody:
         required: true
         content:

@@ -33,7 +33,7 @@ Daily work:
   status     Show the cluster's addresses, projects and problems.
 
 Databases:   endpoint, role, database, snapshot, connection-string, masking,
-             row-history, merge-request, merge-rule, webhook
+             row-history, merge-request, merge-rule, source, webhook
 Access:      context, api-key, user, org, sso, auth, ca
 Server:      init, start, stop, restart, config, doctor, logs, postgres,
              cluster, node, control, proxy, service, completion

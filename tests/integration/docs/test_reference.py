@@ -70,7 +70,8 @@ def test_the_server_knows_every_field_of_the_openapi_file():
     source += source_text("src/control/features/merges") + source_text("src/diff/merge") + source_text("src/diff/schema")
     source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     source += source_text("src/compute/transfer/copy") + source_text("src/control/features/copies")  # columns and reports of copies
-    declared = "".join((ROOT / "src" / name).read_text() for name in ("common/state/project_settings.h", "control/findings/finding.h"))
+    declared = "".join((ROOT / "src" / name).read_text() for name in (
+        "common/state/project_settings.h", "common/wire/source/messages.h", "control/findings/finding.h"))
     for fields in re.findall(r"HELIUM_FIELDS\((.*?)\)\n", declared, re.S):
         source += re.sub(r"\w+", r'"\g<0>"', fields)
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
@@ -96,6 +97,8 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):
         if "Diffs" in operation["tags"]:  # changes/test_diff_api.py covers these
+            continue
+        if "Sources" in operation["tags"]:  # sources/test_physical.py covers these
             continue
         if "{merge_request_id}" in template:  # changes/test_merge_requests.py covers these
             continue

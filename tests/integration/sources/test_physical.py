@@ -10,7 +10,7 @@ import subprocess
 import psycopg
 import pytest
 
-from harness import failpoints
+from harness import failpoints, openapi
 from harness.cluster import freeze, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
@@ -42,6 +42,7 @@ def test_a_source_is_checked_followed_branched_and_cut_over(own_api, servers):
     main.catch_up(source)
     assert main.value("SELECT count(*) FROM t", parent_timestamp=before) == 10
     assert "following" in main.command("status") and main.findings() == set()
+    openapi.validate("GET", main.project + "/source", 200, {"source": main.status()}, closed=True)
 
     assert "shut down cleanly" in own_api.send("POST", main.project + "/source/cutover", {})[1]["message"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
