@@ -23,7 +23,8 @@ namespace helium::diff::schema {
 namespace {
 
 // The values in the diff file were printed with these settings (diff/base/session.h).
-constexpr std::string_view kScriptSettings = R"(SET LOCAL DateStyle = 'ISO, YMD';
+constexpr std::string_view kScriptSettings = R"(SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL DateStyle = 'ISO, YMD';
 SET LOCAL IntervalStyle = postgres;
 SET LOCAL TimeZone = 'UTC';
 SET LOCAL extra_float_digits = 3;
@@ -58,8 +59,8 @@ class ScriptWriter {
       section("Other sessions cannot write these tables until the script ends",
               lock_repaired_tables(comparison_, plan_));
       section("Check of the objects that the script alters", check_definitions(original, comparison_, migration));
-      section("Search path", add_safe_schemas_to_path(needed_schemas()));
     }
+    section("Search path", add_safe_schemas_to_path(needed_schemas()));
     section("Triggers, rules and constraints that would interfere with the rows", preparation);
     if (is_repair_) HELIUM_TRY(write_checks());
     for (const size_t position : plan_.order | std::views::reverse) HELIUM_TRY(write_deletes(tables_[position]));
@@ -67,6 +68,8 @@ class ScriptWriter {
     std::string restoration;
     for (size_t i = 0; i < moved_.size(); ++i) restoration += set_rows_aside(moved_[i], i + 1);
     section("Schema", migration.before);
+    if (!migration.before.empty() && needed_schemas().size() > 1)
+      section("Search path, with any new schemas", add_safe_schemas_to_path(needed_schemas()));
     section("Rows of the partitions that have changed", restoration);
     if (is_repair_) out_ += begin_counting_writes();
     for (const size_t position : plan_.order) HELIUM_TRY(write_updates_and_inserts(tables_[position]));
@@ -216,9 +219,7 @@ class ScriptWriter {
       out_ +=
           "DO $$ BEGIN RAISE 'This script is incomplete. Add the changes that are listed above, and remove this line.'; END $$;\n\n";
     }
-    const std::set<std::string> schemas = is_repair_ ? std::set<std::string>{"pg_temp"} : needed_schemas();
-    out_ += fmt::format("SET LOCAL search_path = pg_catalog, {};\n{}", join({schemas.begin(), schemas.end()}),
-                        kScriptSettings);
+    out_ += kScriptSettings;
     if (is_repair_) out_ += "SET LOCAL quote_all_identifiers = off;\nSET LOCAL jit = off;\n";
   }
 

@@ -135,3 +135,24 @@ def test_a_script_respects_later_definitions_and_calls_no_overload(production):
     production.sql(script)
     production.sql("DROP OWNED BY intruder")
     assert production.dump() == original
+
+
+@pytest.mark.long
+def test_the_script_of_a_diff_calls_no_overload(production):
+    production.both("CREATE TABLE tag (name varchar PRIMARY KEY, code int); INSERT INTO tag VALUES ('a', 1)")
+    child = production.branch.child(name="dev")
+    child.sql("UPDATE tag SET code = 2")
+    production.sql("""CREATE ROLE intruder; GRANT CREATE ON SCHEMA public TO intruder; SET ROLE intruder;
+                      CREATE FUNCTION equals(varchar, varchar) RETURNS bool LANGUAGE plpgsql AS $$BEGIN RAISE 'an overload has run'; END$$;
+                      CREATE OPERATOR = (function = equals, leftarg = varchar, rightarg = varchar)""")
+    production.sql(child.api.cluster.helium("diff", "dev", "--sql", "--project", child.project_id))
+    assert production.sql("SELECT code FROM tag") == "2"
+
+
+@pytest.mark.long
+def test_the_script_of_a_diff_finds_the_operators_of_extensions_on_a_branch(api):
+    main = api.project()
+    main.sql("CREATE EXTENSION ltree; CREATE TABLE tree (path ltree PRIMARY KEY, n int); INSERT INTO tree VALUES ('a.b', 1)")
+    main.child(name="dev").sql("UPDATE tree SET n = 2")
+    main.sql(api.cluster.helium("diff", "dev", "--sql", "--project", main.project_id))
+    assert main.sql("SELECT n FROM tree") == 2
