@@ -35,7 +35,7 @@ using Socket = asio::basic_stream_socket<Protocol, Executor>;
 using Timer = asio::basic_waitable_timer<Clock, asio::wait_traits<Clock>, Executor>;
 using RequestParser = beast::http::request_parser<beast::http::string_body>;
 
-constexpr size_t kReadBytes = 4096;
+constexpr size_t kReadBytes = 4096, kReadBytesMax = 64 << 10;
 constexpr std::chrono::milliseconds kAcceptRetryInterval{100};
 constexpr std::chrono::minutes kAcceptWarningInterval{1};
 // A client that keeps the server waiting for longer than this counts as slow. The server may close its connection to
@@ -252,7 +252,11 @@ class BasicServer::Impl {
   void read(const ConnectionPtr& connection) {
     if (is_grace_period_over_ || (is_stopping_ && connection->phase == Phase::kDraining)) return close(connection);
     restart_timer(connection);
-    const asio::mutable_buffer space = connection->input.prepare(kReadBytes);
+    // Only a long request makes the buffer grow.
+    const asio::mutable_buffer space = connection->input.prepare(
+        connection->phase == Phase::kDraining
+            ? kReadBytes
+            : std::clamp<size_t>(connection->exchange->received_bytes / 8, kReadBytes, kReadBytesMax));
     const auto on_read = [this, connection, space](error_code error, size_t size) {
       if (error || !connection->socket.is_open()) return close(connection);
       if (connection->phase != Phase::kDraining) return receive(connection, {static_cast<char*>(space.data()), size});

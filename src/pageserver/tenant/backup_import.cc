@@ -7,7 +7,7 @@
 
 namespace helium::pageserver {
 
-Result<bool> BackupImport::intercept(const wire::ImportEntry& entry) {
+Result<bool> BackupImport::intercept(layer::ImageImport& import, const wire::ImportEntry& entry) {
   using enum wire::ImportEntryKind;
   constexpr uint64_t kSmallFileBytesMax = 64 << 20, kFilesMax = 1'000'000;
   const Error malformed{ErrorCode::kInvalid, "the source's base backup is malformed"};
@@ -41,54 +41,66 @@ Result<bool> BackupImport::intercept(const wire::ImportEntry& entry) {
   for (ByteView rest = entry.content; !rest.empty(); rest = rest.subspan(pg::kBlockSize)) {
     const auto blkno = static_cast<uint32_t>(large_file_->segno * pg::kRelSegBlocks + block++);
     HELIUM_ASSIGN(const layer::Put value, pages_.value_of(large_file_->rel, blkno, rest.first(pg::kBlockSize)));
-    HELIUM_TRY(import_->add_to_run(value.key, value.kind, value.bytes));
+    HELIUM_TRY(import.add_to_run(value.key, value.kind, value.bytes));
   }
   return true;
 }
 
 Status BackupImport::add_batch(uint64_t number, ByteView batch) {
   MutexLock lock(mutex_);
-  changed_.wait_for(lock, std::chrono::seconds(30), [&]() REQUIRES(mutex_) { return import_ != nullptr || !upload_; });
+  changed_.wait_for(lock, std::chrono::seconds(50), [&]() REQUIRES(mutex_) { return !queued_; });
   if (number + 1 == batches_) return {};
-  if (import_ == nullptr || end_) return fail(ErrorCode::kInvalid, "the import accepts no files now");
-  const Status added = upload_->add_batch(
-      number, batch, [&](const wire::ImportEntry& entry) REQUIRES(mutex_) { return intercept(entry); });
-  if (added)
-    ++batches_;
-  else
-    end_.emplace(fail(added.error()));
+  if (!accepts_batches_ || number != batches_)
+    return fail(ErrorCode::kInvalid, "the import does not expect this batch");
+  if (queued_) return fail(ErrorCode::kUnavailable, "the import is still storing an earlier batch");
+  queued_.emplace(batch.begin(), batch.end());
+  ++batches_;
   changed_.notify_all();
-  return added;
+  return {};
+}
+
+Status BackupImport::store_batches(layer::ImageImport& import, ImportUpload& upload, const ImageProgress& progress) {
+  for (uint64_t number = 0; !end_;) {
+    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled");
+    MutexLock lock(mutex_);
+    changed_.wait_for(lock, std::chrono::milliseconds(100), [&]() REQUIRES(mutex_) { return queued_.has_value(); });
+    const std::optional<Bytes> batch = std::exchange(queued_, std::nullopt);
+    changed_.notify_all();
+    lock.unlock();
+    if (batch)
+      HELIUM_TRY(
+          upload.add_batch(number++, *batch, [&](const wire::ImportEntry& entry) { return intercept(import, entry); }));
+  }
+  return {};
 }
 
 Status BackupImport::fill(layer::TimelineStore& store, ImageProgress& progress) {
-  HELIUM_ASSIGN(const auto import, store.writer().begin_import());
-  MutexLock lock(mutex_);
-  import_ = &*import;
-  changed_.notify_all();
-  while (!end_ && !progress.canceled)
-    changed_.wait_for(lock, std::chrono::milliseconds(100), [&]() REQUIRES(mutex_) { return end_.has_value(); });
-  import_ = nullptr;
   const std::shared_ptr<ImportUpload> upload = std::move(upload_);
-  if (!end_) return fail(ErrorCode::kCanceled, "the import was canceled");
-  if (!*end_) return fail(end_->error());
-  HELIUM_ASSIGN(const ClusterImage image, ClusterImage::open_backup(upload->dir(), pages_, (*end_)->previous_record,
-                                                                    std::as_bytes(std::span((*end_)->checkpoint))));
+  HELIUM_ASSIGN(const auto import, store.writer().begin_import());
+  HELIUM_TRY(store_batches(*import, *upload, progress));
+  HELIUM_ASSIGN(const ClusterImage image, ClusterImage::open_backup(upload->dir(), pages_, end_->previous_record,
+                                                                    std::as_bytes(std::span(end_->checkpoint))));
   HELIUM_TRY(image.import_content(*import, progress));
   return image.finish_with_new_identity(*import);
 }
 
 Status BackupImport::run(Tenants& tenants, const TenantTimelineId& id, ImageProgress& progress) {
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
-  HELIUM_TRY(tenant->import_timeline({.id = id.timeline,
-                                      .progress = &progress,
-                                      .fill = [&](layer::TimelineStore& store) { return fill(store, progress); },
-                                      .fill_lsn = start_.start_lsn}));
+  const auto imported =
+      tenant->import_timeline({.id = id.timeline,
+                               .progress = &progress,
+                               .fill = [&](layer::TimelineStore& store) { return fill(store, progress); },
+                               .fill_lsn = start_.start_lsn});
+  {
+    const MutexLock lock(mutex_);
+    accepts_batches_ = false;
+    queued_.reset();
+    changed_.notify_all();
+  }
+  HELIUM_TRY(imported);
   HELIUM_ASSIGN(const auto timeline, tenant->find(id.timeline));
-  MutexLock lock(mutex_);
-  const Lsn end_lsn = (*end_)->end_lsn;
+  const Lsn end_lsn = end_->end_lsn;
   const BackupPages pages = std::move(pages_);
-  lock.unlock();
   for (const std::string& each : start_.safekeepers) {
     HELIUM_ASSIGN(const HostPort safekeeper, parse_host_port(each));
     tenants.hint_source(id, safekeeper, end_lsn);

@@ -22,25 +22,31 @@ class BackupImport {
   // failure, the timeline may exist, and must be deleted without being used.
   Status run(Tenants& tenants, const TenantTimelineId& id, ImageProgress& progress);
 
-  // The last batch may be repeated. An error also ends run().
+  // Hands a copy of the batch to run(), so that the next one can arrive while this one is stored. It waits while an
+  // earlier
+  // batch is queued. The last batch may be repeated. run() reports an error in the contents.
   Status add_batch(uint64_t number, ByteView batch);
 
  private:
   Status fill(layer::TimelineStore& store, ImageProgress& progress);
-  Result<bool> intercept(const wire::ImportEntry& entry) REQUIRES(mutex_);
+  Status store_batches(layer::ImageImport& import, ImportUpload& upload, const ImageProgress& progress);
+  Result<bool> intercept(layer::ImageImport& import, const wire::ImportEntry& entry);
 
   const wire::BackupStart start_;
   Mutex mutex_;
   CondVar changed_;
-  BackupPages pages_ GUARDED_BY(mutex_);
-  std::shared_ptr<ImportUpload> upload_ GUARDED_BY(mutex_);   // Null after fill().
-  layer::ImageImport* import_ GUARDED_BY(mutex_) = nullptr;   // Set while fill() waits for batches.
-  std::optional<pg::RelFile> large_file_ GUARDED_BY(mutex_);  // The last file, if it is a large one.
-  bool has_pages_ GUARDED_BY(mutex_) = false;                 // True if the last file is a relation or an SLRU segment.
-  uint64_t files_ GUARDED_BY(mutex_) = 0, batches_ GUARDED_BY(mutex_) = 0;
-  uint64_t other_bytes_ GUARDED_BY(mutex_) = 0;  // Of the files without pages, which the import holds in memory.
-  uint64_t file_bytes_ GUARDED_BY(mutex_) = 0;
-  std::optional<Result<wire::BackupEnd>> end_ GUARDED_BY(mutex_);
+  std::optional<Bytes> queued_ GUARDED_BY(mutex_);
+  uint64_t batches_ GUARDED_BY(mutex_) = 0;
+  bool accepts_batches_ GUARDED_BY(mutex_) = true;
+
+  // Only run() uses these.
+  BackupPages pages_;
+  std::shared_ptr<ImportUpload> upload_;   // Null once fill() has begun.
+  std::optional<pg::RelFile> large_file_;  // The last file, if it is a large one.
+  bool has_pages_ = false;                 // True if the last file is a relation or an SLRU segment.
+  uint64_t files_ = 0, file_bytes_ = 0;
+  uint64_t other_bytes_ = 0;  // Of the files without pages, which the import holds in memory.
+  std::optional<wire::BackupEnd> end_;
 };
 
 }  // namespace helium::pageserver
