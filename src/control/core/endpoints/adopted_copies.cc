@@ -68,7 +68,10 @@ Result<TenantTimelineId> find_or_create_adopted_copy(state::Cluster& cluster, co
 Result<state::TimelineConfig> finish_adoption(state::Cluster& cluster, const TenantTimelineId& id) {
   Endpoint primary{.name = "adoption-" + to_string(id.timeline).substr(0, 20),
                    .tenant = id.tenant,
-                   .settings = {{"autovacuum", "off"}, {"archive_mode", "off"}, {"max_worker_processes", "0"}},
+                   .settings = {{"autovacuum", "off"},
+                                {"archive_mode", "off"},
+                                {"max_worker_processes", "0"},
+                                {"shared_buffers", "16MB"}},
                    .has_fixed_ports = false};
   primary.api_settings.suspend_timeout_seconds = kAdopterIdleSeconds;
   {
