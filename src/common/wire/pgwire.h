@@ -174,5 +174,7 @@ Result<std::optional<StandbyStatus>> parse_standby_message(ByteView payload);
 
 // Returns the system time in microseconds since 2000-01-01.
 int64_t pg_time_now();
+// Converts such a time to Unix milliseconds.
+inline int64_t pg_time_to_unix_millis(int64_t time) { return time / 1000 + 946'684'800'000; }
 
 }  // namespace helium::wire

@@ -46,7 +46,7 @@
 #include "control/features/verification/drill_worker.h"
 #include "control/api/monitoring/scraping.h"
 #include "control/core/computes/replaced_primaries.h"
-#include "control/features/sources/physical_copy.h"
+#include "control/features/sources/copy.h"
 
 namespace helium::api {
 namespace {

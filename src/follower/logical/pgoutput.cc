@@ -2,11 +2,10 @@
 
 #include <bit>
 #include "common/base/bytes.h"
+#include "common/wire/pgwire.h"
 
 namespace helium::follower::logical {
 namespace {
-
-constexpr int64_t kPostgresEpochMs = 946'684'800'000;
 
 std::string read_name(ByteReader& in) {
   std::string name;
@@ -54,7 +53,7 @@ Result<Message> parse_pgoutput(std::string_view bytes) {
       message.kind = Message::kCommit;
       in.raw(1 + 8);  // Flags, and the start of the record.
       message.lsn = Lsn(std::byteswap(in.u64()));
-      message.commit_time = static_cast<int64_t>(std::byteswap(in.u64())) / 1000 + kPostgresEpochMs;
+      message.commit_time = wire::pg_time_to_unix_millis(static_cast<int64_t>(std::byteswap(in.u64())));
       break;
     case 'R':
       message.kind = Message::kRelation;

@@ -13,7 +13,6 @@ namespace {
 constexpr std::chrono::seconds kLagLimit{10};
 constexpr std::chrono::milliseconds kCollectionTime{20};  // Each write costs an fsync on every safekeeper.
 constexpr size_t kAppendBytes = 1 << 20;
-constexpr int64_t kPostgresEpochMs = 946'684'800'000;
 
 Status other_wal(Lsn at) {
   return fail(
@@ -124,7 +123,7 @@ Status WalReceiver::handle_message(ByteView payload) {
   }
   if (rewriter_.fed_lsn() < options_.server_end || !tail_.empty()) return {};
   const auto sent_at = static_cast<int64_t>(__builtin_bswap64(load<uint64_t>(&payload[data != nullptr ? 17 : 9])));
-  server_ends_.emplace_back(rewriter_.record_end_lsn(), sent_at / 1000 + kPostgresEpochMs);
+  server_ends_.emplace_back(rewriter_.record_end_lsn(), wire::pg_time_to_unix_millis(sent_at));
   return {};
 }
 

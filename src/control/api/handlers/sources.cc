@@ -6,7 +6,7 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/source_catalog.h"
 #include "control/features/sources/follower.h"
-#include "control/features/sources/physical_copy.h"
+#include "control/features/sources/copy.h"
 #include "control/features/sources/reconciler.h"
 #include "control/features/sources/logical_cutover.h"
 
@@ -163,7 +163,7 @@ void add_source(Call& call) {
                            .checked_at = now.at};
     check_source_share(call, source.org_id = people::organization_of(tenant.project));
     or_throw(sources::set_options(call.cluster, source, options));
-    or_throw(sources::plan_physical_copy(call.cluster, operation, source));
+    or_throw(sources::plan_source_copy(call.cluster, operation, source));
     or_reject(control::rename_branch(tenant, tenant.timelines.back(), "main"));
     change_project(call, tenant, operation, project);
   });
@@ -226,7 +226,7 @@ json remove_source(Call& call) {
                       {"sql", sources::removal_sql(source)},
                       {"keeps_trying", !is_gone && !call.query["force"].flag()}};
   if (!is_gone && call.query["force"].flag()) {
-    or_throw(sources::remove_followers(call.cluster, source.tenant));
+    or_throw(sources::remove_source_endpoints(call.cluster, source.tenant));
     or_throw(sources::forget_source(call.cluster, source.tenant));
   }
   return response;

@@ -167,7 +167,7 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
   return report;
 }
 
-Status remove_followers(state::Cluster& cluster, const TenantId& tenant) {
+Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant) {
   std::vector<state::Endpoint> followers = control::endpoints_on(cluster, {tenant, {}});
   std::erase_if(followers, [](const state::Endpoint& each) { return !state::serves_source(each); });
   return followers.empty() ? Status() : control::remove_endpoints(cluster, followers);

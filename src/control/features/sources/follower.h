@@ -24,7 +24,7 @@ Result<Removal> remove_from_source(const state::Cluster& cluster, const Source& 
 Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Source& source, TimelineId timeline);
 
 // Stops and removes the project's followers and target primaries.
-Status remove_followers(state::Cluster& cluster, const TenantId& tenant);
+Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant);
 
 // Gives a timeline the source's roles and databases. The caller of this one must hold the cluster lock.
 Status stage_catalog_of_source(state::Cluster& cluster, const Source& source, TimelineId timeline);

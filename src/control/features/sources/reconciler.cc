@@ -10,7 +10,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
 #include "control/features/sources/follower.h"
-#include "control/features/sources/physical_copy.h"
+#include "control/features/sources/copy.h"
 #include "control/features/sources/logical_cutover.h"
 #include "common/state/source_endpoints.h"
 
@@ -45,7 +45,7 @@ struct SourceStep {
       case SourceAction::kRemove: return remove();
       case SourceAction::kWatchOldServer: return watch_old_server();
       case SourceAction::kForget:
-        HELIUM_TRY(remove_followers(cluster, source.tenant));
+        HELIUM_TRY(remove_source_endpoints(cluster, source.tenant));
         return forget_source(cluster, std::exchange(source.tenant, {}));
       case SourceAction::kStop: return stop();
       case SourceAction::kCopy: return copy_again();
@@ -58,7 +58,7 @@ struct SourceStep {
     if (report.state == wire::FollowerState::kForked) return fork(report);
     if (report.state == wire::FollowerState::kNeedsCopy) return require_copy(report.error);
     // The copy had ended when this follower gave up on it, so another one can go on.
-    if (report.state == wire::FollowerState::kCopyFailed) return remove_followers(cluster, source.tenant);
+    if (report.state == wire::FollowerState::kCopyFailed) return remove_source_endpoints(cluster, source.tenant);
     return report.state == wire::FollowerState::kFollowing && now - source.checked_at > kDayMs && may_run_command(3600)
                ? check_again(id)
                : Status();
@@ -79,7 +79,7 @@ struct SourceStep {
       HELIUM_TRY(store([&] { source.is_removed = true; }));
       observe_source(source.tenant, [](Observation& seen) { seen = {}; });
     }
-    HELIUM_TRY(remove_followers(cluster, source.tenant));
+    HELIUM_TRY(remove_source_endpoints(cluster, source.tenant));
     if (!may_run_command(10)) return {};
     HELIUM_ASSIGN(const Removal removal, remove_from_source(cluster, source));
     return removal.error.empty() ? forget_source(cluster, std::exchange(source.tenant, {}))
@@ -110,11 +110,11 @@ struct SourceStep {
       source.order.needs_copy = true;
       source.stop_reason = reason;
     }));
-    return remove_followers(cluster, source.tenant);
+    return remove_source_endpoints(cluster, source.tenant);
   }
 
   Status stop() {
-    HELIUM_TRY(remove_followers(cluster, source.tenant));
+    HELIUM_TRY(remove_source_endpoints(cluster, source.tenant));
     if (!source.is_paused && may_run_command(300))
       (void)remove_from_source(cluster, source);  // The slot has no use until the next copy.
     return {};
@@ -123,7 +123,7 @@ struct SourceStep {
   Status copy_again() {
     return replace_timeline([&](control::Operation& operation) {
       source.next_copy_at = now + kDayMs;
-      return plan_physical_copy(cluster, operation, source);
+      return plan_source_copy(cluster, operation, source);
     });
   }
 
@@ -263,7 +263,7 @@ Result<Lsn> stop_at_shutdown(state::Cluster& cluster, Source& source, bool is_fo
                   "Finish them on the source, and rehearse again.");
     if (!report.is_shut_down) return fail(unproved);
   }
-  HELIUM_TRY(remove_followers(cluster, source.tenant));
+  HELIUM_TRY(remove_source_endpoints(cluster, source.tenant));
   HELIUM_TRY(control::fence_timeline(cluster, {source.tenant, timeline.id}));
   HELIUM_ASSIGN(const Lsn end, clients::resolve_now(cluster.config, source.tenant, timeline));
   if (!is_forced && !source.is_logical() && end != report.commit_lsn) return fail(unproved);

@@ -1,4 +1,4 @@
-#include "control/features/sources/physical_copy.h"
+#include "control/features/sources/copy.h"
 
 #include <thread>
 #include "common/base/log.h"
@@ -27,9 +27,9 @@ class SourceCopy {
     (void)clients::call_pageserver(cluster_.config, "DELETE", import_path_, nullptr, std::chrono::seconds(5));
     // A swap would take the follower to the other timeline. After a failure here, the purge removes it.
     if (!copied)
-      (void)remove_followers(cluster_, id_.tenant);
+      (void)remove_source_endpoints(cluster_, id_.tenant);
     else if (operation_.find_step(control::StepKind::kSwap))
-      while (!remove_followers(cluster_, id_.tenant)) std::this_thread::sleep_for(std::chrono::seconds(1));
+      while (!remove_source_endpoints(cluster_, id_.tenant)) std::this_thread::sleep_for(std::chrono::seconds(1));
     if (copied) return source_.order.start_lsn;
     (void)update_source(cluster_, source_, [&] {
       source_.order.needs_copy = true;
@@ -170,7 +170,7 @@ class SourceCopy {
 
 }  // namespace
 
-Status plan_physical_copy(state::Cluster& cluster, control::Operation& operation, Source& source) {
+Status plan_source_copy(state::Cluster& cluster, control::Operation& operation, Source& source) {
   const auto id = random_id<TimelineId>();
   const std::string branch_id = state::readable_id("br", to_string(id));
   cluster.config.find_tenant(source.tenant)
