@@ -33,6 +33,12 @@ constexpr const char* kFindRisks = R"(
          'function, which would have these rights. Use an ordinary role.', ''
   WHERE EXISTS (SELECT FROM pg_roles WHERE rolsuper AND pg_has_role(session_user, oid, 'MEMBER')))";
 
+// An event trigger runs only at the end of that command, which has made the index invalid long before.
+constexpr const char* kFindIdentityIndexes = R"(
+  SELECT 'identity_index', format('During a DROP INDEX CONCURRENTLY of one of these indexes, UPDATE and DELETE on its table would fail: %s. '
+                                  'Change the replica identity before such a command.', left(string_agg(indexrelid::regclass::text, ', '), 1000)), ''
+  FROM pg_index WHERE indisreplident AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid) HAVING count(*) > 0)";
+
 constexpr const char* kFindOmittedContents = R"(
   SELECT 'large_objects', 'Large objects are not copied.', '' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
   UNION ALL SELECT 'extension_tables', format('Rows that you have added to these tables of extensions are not copied: %s.',
@@ -161,6 +167,8 @@ Status preflight(const wire::SourceOrder& order, wire::SourceCheck& check) {
          "ALTER ROLE " + role_of(options) + " REPLICATION;"});
 
   HELIUM_ASSIGN(const bool has_trigger, may_create_event_trigger(*source));
+  if (has_trigger && !accepts(options, "dropped_key"))
+    HELIUM_TRY(add(query_problems(*source, kFindIdentityIndexes, ProblemLevel::kRisk)));
   if (!has_trigger)
     check.problems.push_back(
         {"dropped_key", ProblemLevel::kRisk,

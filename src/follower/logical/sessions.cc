@@ -17,6 +17,9 @@ Result<SessionPointer> open_source(const wire::SourceOptions& options) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(options));
   HELIUM_ASSIGN(SessionPointer session, open_session(parameters));
   HELIUM_TRY(session->execute("SET default_transaction_read_only = on"));
+  // These release the snapshot of a follower whose machine is lost.
+  HELIUM_TRY(
+      session->execute("SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3"));
   // The last two settings release the locks of a follower that hangs.
   HELIUM_TRY(session->execute(
       "SET lock_timeout = '200ms'; SET idle_in_transaction_session_timeout = '60s'; SET tcp_user_timeout = '60s'"));

@@ -80,8 +80,9 @@ def test_the_trigger_is_restored_and_a_schema_named_helium_is_refused(api, servi
     wait_until(lambda: service.value("SELECT evtenabled = 'A' FROM pg_event_trigger"), 60)
     service.sql("ALTER TABLE payment DROP CONSTRAINT payment_pkey; DELETE FROM payment; CREATE SCHEMA helium")
     copy.main.wait_for(lambda status: "schema named helium" in status["error"], "the refusal")
+    service.sql("CREATE UNIQUE INDEX spare ON account (id); ALTER TABLE account REPLICA IDENTITY USING INDEX spare")
     check = api("POST", "/sources/check", {"source": {"url": service.admin.url}})["check"]
-    assert {"reserved_schema", "superuser_role"} <= {each["id"] for each in check["problems"]}
+    assert {"reserved_schema", "identity_index", "superuser_role"} <= {each["id"] for each in check["problems"]}
 
 
 def test_a_copy_yields_to_a_concurrent_index_build(service, follow):
