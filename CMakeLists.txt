@@ -44,12 +44,14 @@ endif()
 include(cmake/hardening.cmake)
 include(cmake/compile_time.cmake)
 
-add_link_options(LINKER:--gc-sections,--as-needed,--build-id)
+# Only installed programs get a build id, which is a hash of the whole program.
+add_link_options(LINKER:--gc-sections,--as-needed,--build-id=none)
 find_program(HELIUM_MOLD mold)
 if(HELIUM_MOLD AND NOT CMAKE_CROSSCOMPILING)
   # The data begins on a page boundary. Otherwise mold 1.10 can place .tbss, and with it the start of the RELRO range, in
   # the last bytes of a page that no segment maps. Such a program cannot start, and any change of its size can cause this.
   add_link_options(-fuse-ld=mold LINKER:-z,separate-code)
+  add_link_options(LINKER:--no-threads)  # The build keeps all cores busy, and threads cost a third more processor time.
 endif()
 
 add_library(project_options INTERFACE)
@@ -78,6 +80,8 @@ find_package(PkgConfig REQUIRED)
 
 # Builds the programs that users run, without the tests.
 add_custom_target(programs)
+# Links each library against its declared dependencies alone.
+add_custom_target(link_checks)
 
 # Lets tests find files in the source tree and the build directory (src/common/base/testing/source_dir.h).
 add_library(source_dir STATIC cmake/source_dir.cc)

@@ -18,7 +18,8 @@
 #   daemons, the agent and the proxy must not use one, because the linker could choose its slow copy of a template.
 # - HOT marks a component that computes for every WAL record or page. It gets -O2, and the others HELIUM_LESS_INLINING.
 # - LESS_INLINING lists the subdirectories of a hot component that manage it, or spend their time in system calls.
-# - ALWAYS_OPTIMIZED marks a hot component that loops over bytes or pages. Sanitizer builds optimize only these.
+# - ALWAYS_OPTIMIZED marks a hot component that loops over bytes or pages. Sanitizer builds optimize only these,
+#   with HELIUM_LESS_INLINING.
 function(add_component name)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "PRECOMPILED" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED;LESS_INLINING")
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
@@ -37,7 +38,7 @@ function(add_component name)
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
 
   add_library(${name} STATIC)
-  if(ARG_LESS_INLINING AND HELIUM_LESS_INLINING)
+  if(ARG_LESS_INLINING AND HELIUM_LESS_INLINING AND NOT HELIUM_UNIT_ONLY)
     list(JOIN ARG_LESS_INLINING "|" dirs)
     set(others ${sources})
     list(FILTER others INCLUDE REGEX "^(${dirs})/")
@@ -59,7 +60,7 @@ function(add_component name)
   use_precompiled_header(${name} ${ARG_PRECOMPILED})
   if(ARG_UNOPTIMIZED OR (HELIUM_UNIT_ONLY AND NOT ARG_ALWAYS_OPTIMIZED))
     target_compile_options(${name} PRIVATE ${HELIUM_UNOPTIMIZED})
-  elseif(NOT ARG_HOT AND NOT ARG_ALWAYS_OPTIMIZED)
+  elseif(HELIUM_UNIT_ONLY OR NOT (ARG_HOT OR ARG_ALWAYS_OPTIMIZED))
     target_compile_options(${name} PRIVATE ${HELIUM_LESS_INLINING})
   endif()
 
@@ -67,6 +68,7 @@ function(add_component name)
     add_executable(${name}_link ${PROJECT_SOURCE_DIR}/cmake/empty_main.cc)
     target_link_libraries(${name}_link PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${name}> failpoints_disabled)
     set_target_properties(${name}_link PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/link)
+    add_dependencies(link_checks ${name}_link)
   endif()
 
   if(tests)
@@ -119,6 +121,7 @@ function(add_daemon program source)
   endforeach()
   target_link_libraries(${program}_bin PRIVATE ${program}_main failpoints_enabled)
   target_link_libraries(${program}_installed PRIVATE ${program}_main failpoints_disabled)
+  target_link_options(${program}_installed PRIVATE LINKER:--build-id)
   install(TARGETS ${program}_installed RUNTIME DESTINATION lib/helium)
 endfunction()
 

@@ -24,3 +24,11 @@ def test_every_group_of_long_tests_has_tests():
 
 def test_every_corpus_belongs_to_a_fuzzer():
     assert sorted(path.name for path in fuzzers.CORPUS.iterdir() if path.is_dir()) == sorted(fuzzers.select())
+
+
+def test_a_program_is_built_again_for_any_case_that_has_not_run():
+    cases = unit_tests.declared_cases()["web_token_test"]
+    have_run = [f"web_token_test:{case}" for case in cases]
+    assert not unit_tests.has_remaining_cases("web_token_test", cases, have_run)
+    for listed, ran in ((cases, have_run[1:]), (cases[1:], have_run[1:]), ([*cases, f"Prefix/{cases[0]}/1"], have_run)):
+        assert unit_tests.has_remaining_cases("web_token_test", listed, ran)

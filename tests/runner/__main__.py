@@ -13,10 +13,10 @@ from runner.report import ROOT
 def run_default_tests():
     sanitized = python_tests.select("sanitized and not long")
     tests = [test for test in python_tests.select("not long") if test not in sanitized]
-    build("release", ["all", *unit_tests.programs("release"), *python_tests.targets(tests)])
+    build("release", ["link_checks", "vfs_dir_agent", *python_tests.targets(tests)])
     python_tests.run(tests)
     build("asan", [*unit_tests.programs("asan"), *python_tests.daemon_targets("asan"), *fuzzers.select()])
-    unit_tests.run("release", already_run=unit_tests.run("asan"))
+    unit_tests.run_each_once()
     python_tests.run_on_sanitized_daemons("asan", sanitized)
     fuzzers.run(fuzzers.select())
 

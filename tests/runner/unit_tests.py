@@ -106,6 +106,7 @@ def programs(preset, names=(), long=False):
     return sorted({name.partition(":")[0] for name in select(preset, names, long)})
 
 
+@functools.cache
 def _cases_in(preset, program):
     listing = subprocess.check_output([*wrapper_of(preset), build_dir(preset) / "tests" / program, "--gtest_list_tests"], text=True)
     suite, cases = "", []
@@ -144,9 +145,9 @@ def _run_cases(preset, program, cases, timeout):
         return results
 
 
-def run(preset, names=(), long=False, excluded=(), already_run=()):
+def run(preset, names=(), long=False, excluded=(), already_run=(), finished_programs=()):
     """Returns the tests that have run and were not skipped, as "program:Suite.Case" with their parameters."""
-    selected, have_run = programs(preset, names, long), set()
+    selected, have_run = [program for program in programs(preset, names, long) if program not in finished_programs], set()
     if not selected:
         return have_run
     build(preset, selected)
@@ -163,3 +164,16 @@ def run(preset, names=(), long=False, excluded=(), already_run=()):
                 report.add(f"{runs[done]}:{case} [{preset}]", *result)
                 have_run.add(f"{runs[done]}:{case}")
     return have_run
+
+
+def has_remaining_cases(program, listed_cases, have_run):
+    """Returns whether a default test has not run, either with one of its listed parameters or at all."""
+    declared = set(declared_cases()[program]) - set(map(_without_parameter, listed_cases))
+    return any(f"{program}:{case}" not in have_run and not _matches(case, [LONG_CASES]) for case in [*listed_cases, *declared])
+
+
+def run_each_once():
+    """Runs the default tests under ASan, and the rest in the release build. That builds only the programs that have such a rest."""
+    have_run = run("asan")
+    run("release", already_run=have_run,
+        finished_programs=[program for program in programs("asan") if not has_remaining_cases(program, _cases_in("asan", program), have_run)])

@@ -21,7 +21,7 @@ add_sources(helium_vfs preload/read_only.cc
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti
   -fno-threadsafe-statics -U_FORTIFY_SOURCE -ftls-model=initial-exec -fno-sanitize=all ${HELIUM_PROCESSOR_OPTIONS})
-target_link_options(helium_vfs PRIVATE -static-libstdc++ -static-libgcc -fno-sanitize=all -Wl,--no-undefined
+target_link_options(helium_vfs PRIVATE -static-libstdc++ -static-libgcc -fno-sanitize=all -Wl,--no-undefined,--build-id
   -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
 target_link_libraries(helium_vfs PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(helium_vfs PROPERTIES LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
