@@ -168,7 +168,7 @@ class LogicalFollower {
     return {};
   }
 
-  void report_problems(Problems problems, const std::string& unreadable_views) {
+  void report_problems(const Tables& tables, Problems problems, const std::string& unreadable_views) {
     for (wire::SourceProblem& problem : problems) problem.level = wire::ProblemLevel::kWarning;
     const auto add = [&](const char* id, const char* text, const std::string& names) {
       if (!names.empty()) problems.push_back({id, wire::ProblemLevel::kWarning, text + names + "."});
@@ -178,6 +178,12 @@ class LogicalFollower {
     add("different_objects", "The definitions of these objects differ from those on the source: ", state_.different);
     add("unreadable_views",
         "These materialized views cannot be read, because their refresh failed in Helium: ", unreadable_views);
+    std::vector<std::string> miscomputed;
+    for (const auto& [oid, table] : tables)
+      if (state_.is_miscomputed(oid)) miscomputed.push_back(table.name);
+    add("generated_columns",
+        "Helium computes other values than the source has stored for the generated columns of these tables: ",
+        list_names(miscomputed));
     add("repaired_tables",
         "The last verification found other rows than on the source, and copied these tables again: ", state_.repaired);
     context_.exchange.update([&](wire::SourceReport& report) {
@@ -211,7 +217,7 @@ class LogicalFollower {
     Sequences sequences;
     HELIUM_TRY(sequences.find(*context_.source, catalog));
     HELIUM_ASSIGN(const std::string unreadable_views, list_unreadable_views(catalog));
-    report_problems(table_problems(tables, sequences.unreadable(), context_.order.options), unreadable_views);
+    report_problems(tables, table_problems(tables, sequences.unreadable(), context_.order.options), unreadable_views);
     HELIUM_ASSIGN(const wire::SourceCatalog roles, read_roles_and_database(*context_.target));
     context_.exchange.update([&](wire::SourceReport& report) { report.catalog = roles; });
     report_position(state_.position);

@@ -109,7 +109,13 @@ SchemaPlan plan_schema(const Catalog& before, CatalogOrigin origin, const Catalo
     }
     if (!is_exact) plan.copied_tables.insert(after[object.parent].oid);
   }
+  const std::vector<ObjectId> successors = comparison.matching.to_b;
   plan.migration = plan_migration(std::move(comparison), options);
+  // A replaced type converts its values by their old text, which may now mean something else.
+  for (ObjectId id = 0; id < before.size(); ++id)
+    if ((before[id].kind == Kind::kEnum || before[id].kind == Kind::kComposite) && successors[id] != kNone &&
+        after[successors[id]].oid == before[id].oid && plan.migration.is_dropped[id])
+      plan.migration.notes.push_back(before.describe(id) + " must be replaced");
   return plan;
 }
 

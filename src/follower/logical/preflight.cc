@@ -44,12 +44,21 @@ constexpr const char* kFindOmittedContents = R"(
   UNION ALL SELECT 'extension_tables', format('Rows that you have added to these tables of extensions are not copied: %s.',
                                               left(string_agg(id::regclass::text, ', '), 1000)), ''
             FROM pg_extension, unnest(extconfig) id HAVING count(*) > 0
-  UNION ALL SELECT 'unlogged_rows', format('The rows of these unlogged tables are not copied: %s.', left(string_agg(oid::regclass::text, ', '), 1000)), ''
-            FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u' HAVING count(*) > 0
+  UNION ALL SELECT 'unlogged_rows', format('The contents of these unlogged tables and sequences are not copied: %s.', left(string_agg(oid::regclass::text, ', '), 1000)), ''
+            FROM pg_class WHERE relkind IN ('r', 'S') AND relpersistence = 'u' HAVING count(*) > 0
+  UNION ALL
+  SELECT 'partition_objects', format('These objects of partitions get the state of their parents, which differs: %s.',
+                                     left(string_agg(name, ', '), 1000)), ''
+  FROM (SELECT format('trigger %I on %s', t.tgname, t.tgrelid::regclass)
+        FROM pg_trigger t JOIN pg_trigger p ON p.oid = t.tgparentid WHERE t.tgenabled <> p.tgenabled
+        UNION ALL
+        SELECT 'index ' || inhrelid::regclass FROM pg_inherits JOIN pg_index i ON i.indexrelid = inhrelid
+        JOIN pg_index p ON p.indexrelid = inhparent WHERE i.indisvalid AND NOT p.indisvalid) _(name) HAVING count(*) > 0
   UNION ALL SELECT 'materialized_views', 'Helium computes materialized views itself, so their rows can differ from those of the source.', ''
             WHERE EXISTS (SELECT FROM pg_class WHERE relkind = 'm')
   UNION ALL SELECT 'one_database', format('Only the database %I is followed. Passwords, publications, subscriptions, and the settings '
-                                          'of roles and of the database are not copied.', current_database()), '')";
+                                          'of roles and of the database are not copied. Neither are privileges on the database '
+                                'and on the objects of extensions.', current_database()), '')";
 
 constexpr const char* kFindWriters = R"(
   SELECT 'writable', 'New sessions can still write to the source.',

@@ -92,8 +92,10 @@ Status Snapshot::copy(const Table& table, const TextRows& keys) {
 }
 
 Result<bool> Snapshot::equals_target(const Table& table) {
+  std::string columns = table.column_list();
+  if (!table.generated_columns.empty()) add_item(columns, table.generated_columns);
   const std::string query =
-      fmt::format(R"(SELECT count(*), sum(hashtextextended(ROW({})::text COLLATE "C", 0)) )", table.column_list());
+      fmt::format(R"(SELECT count(*), sum(hashtextextended(ROW({})::text COLLATE "C", 0)) )", columns);
   Row wanted;
   HELIUM_TRY(read_table(table, [&]() -> Status {
     HELIUM_ASSIGN(wanted, reader_->query_one(query + from_relation(table.name, table.oid)));

@@ -178,6 +178,7 @@ class Sync {
 
   // Runs both scripts, and adds the missing rows between them. A table without an entry is new.
   Status load(const diff::schema::Migration& migration, const std::map<uint32_t, Applier::Entry>& entries) {
+    state_.miscomputed.clear();
     HELIUM_TRY(target_.execute(migration.before));
     HELIUM_TRY(target_.restore_settings());
     // Between the scripts, the triggers are neither the old ones nor the new ones.
@@ -212,15 +213,20 @@ class Sync {
   Status load_table(const Table& table, const Applier::Entry* entry) {
     if (entry != nullptr && entry->treatment != Treatment::kCopy) {
       if (!entry->changed_keys.empty()) HELIUM_TRY(snapshot_.copy(table, entry->changed_keys));
-      if (entry->treatment != Treatment::kCompare && !options_.verifies) return {};
+      const bool was_miscomputed = context_.state.is_miscomputed(table.oid);
+      if (entry->treatment != Treatment::kCompare && !options_.verifies && !was_miscomputed) return {};
       HELIUM_ASSIGN(const bool is_equal, snapshot_.equals_target(table));
       if (is_equal) return {};
-      if (entry->treatment != Treatment::kCompare) repaired_.push_back(table.name);
+      if (entry->treatment != Treatment::kCompare && !was_miscomputed) repaired_.push_back(table.name);
       HELIUM_TRY(remove_all_rows(table));
     }
     log::info("copying a table", {{"table", table.name}});
     HELIUM_TRY(snapshot_.copy(table));
     HELIUM_TRY(attempt(target_, "ANALYZE " + table.name));
+    if (table.generated_columns.empty()) return {};
+    // PostgreSQL accepts no value for such a column, and the source may have the results of an older function.
+    HELIUM_ASSIGN(const bool is_equal, snapshot_.equals_target(table));
+    if (!is_equal) state_.miscomputed += "(" + std::to_string(table.oid) + ")";
     return {};
   }
 

@@ -12,9 +12,20 @@ constexpr const char* kDescribeTables = R"(
       SELECT concat(oid, ' ', xmin) FROM pg_enum
       UNION ALL SELECT oid::text FROM pg_constraint WHERE contypid >= 16384
       UNION ALL SELECT concat(attnum, ' ', a.xmin) FROM pg_class r JOIN pg_attribute a ON attrelid = r.oid
-                WHERE r.oid >= 16384 AND relkind = 'c') _(x)),
+                WHERE r.oid >= 16384 AND (relkind = 'c' OR EXISTS (
+        SELECT FROM pg_type t JOIN pg_depend ON refclassid = t.tableoid AND refobjid IN (t.oid, typarray)
+        WHERE t.oid = reltype AND deptype = 'n' AND classid <> 'pg_proc'::regclass))) _(x)),
+  functions AS (
+    SELECT sum(hashtextextended(concat(oid, prosrc, prosqlbody, proconfig, proisstrict), 0)) FROM pg_proc
+    WHERE oid >= 16384 AND provolatile = 'i' AND probin IS NULL),
   tables AS MATERIALIZED (
-    SELECT c.oid, format('%I.%I', nspname, relname) AS name, relfilenode,
+    SELECT c.oid, format('%I.%I', nspname, relname) AS name,
+      concat(relfilenode, ' ', (
+        SELECT (TABLE functions) FROM pg_attribute JOIN pg_attrdef d ON (adrelid, adnum) = (attrelid, attnum)
+        JOIN pg_depend ON (classid, objid, objsubid) IN ((d.tableoid, d.oid, 0), (c.tableoid, c.oid, attnum))
+        WHERE attrelid = c.oid AND attgenerated = 's' AND refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass) LIMIT 1)) AS file,
+      (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
+       WHERE attrelid = c.oid AND attgenerated = 's' AND NOT attisdropped) AS generated,
       hashtextextended(concat(relpartbound, a.version,
         ARRAY(SELECT oid FROM pg_constraint WHERE conrelid = c.oid AND contype <> 'f' ORDER BY 1),
         ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid AND indisunique ORDER BY 1)), 0) AS version,
@@ -38,19 +49,19 @@ constexpr const char* kDescribeTables = R"(
       SELECT string_agg(format('ALTER TABLE %I.%I DISABLE %s;', nspname, relname, what), '') AS disabling,
              string_agg(format('ALTER TABLE %I.%I ENABLE %s %s;', nspname, relname,
                                CASE mode WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, what), '') AS enabling
-      FROM (SELECT format('TRIGGER %I', tgname), tgenabled FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal
+      FROM (SELECT format('TRIGGER %I', tgname), tgenabled FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstrindid = 0)
             UNION ALL SELECT format('RULE %I', rulename), ev_enabled FROM pg_rewrite WHERE ev_class = c.oid) _(what, mode)
       WHERE mode IN ('A', 'R')) t
     WHERE relkind = 'r' AND {0} AND $2::oid IN (0, c.oid))
-  SELECT t.oid, name, relfilenode, version, key_version, CASE WHEN is_readable AND has_identity THEN membership END,
+  SELECT t.oid, name, file, version, key_version, CASE WHEN is_readable AND has_identity THEN membership END,
     is_readable, is_owned, has_identity, relpages, disabling, enabling, attname, format_type(atttypid, atttypmod),
     (SELECT format_type(coalesce(nullif(typbasetype, 0), oid), -1) FROM pg_type WHERE oid = atttypid),
     (SELECT format('OPERATOR(%s.=)', CASE WHEN opcintype < 16384 THEN 11 ELSE opcnamespace END::regnamespace)
      FROM pg_opclass WHERE oid = indclass[array_position(numbers, attnum) - 1]),
-    attidentity = 'a'
+    attidentity = 'a', generated
   FROM tables t LEFT JOIN pg_attribute ON attrelid = t.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
   ORDER BY t.oid, attnum)";
-constexpr size_t kDescriptionFields = 17;
+constexpr size_t kDescriptionFields = 18;
 
 }  // namespace
 
@@ -118,7 +129,8 @@ Tables parse_tables(std::string_view description) {
                .has_identity = row.boolean(8),
                .size_bytes = uint64_t{row.oid(9)} * 8192,
                .disable_triggers = row.text(10),
-               .enable_triggers = row.text(11)};
+               .enable_triggers = row.text(11),
+               .generated_columns = row.text(17)};
     if (row.is_null(12)) continue;
     if (!table.has_key() || !row.is_null(15)) table.key.push_back(table.columns.size());
     table.columns.push_back({row.text(12), row.text(13), row.text(14), row.text(15), row.boolean(16)});

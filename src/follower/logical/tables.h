@@ -22,17 +22,18 @@ struct Column {
 // A permanent table or leaf partition that belongs to no extension.
 struct Table {
   uint32_t oid = 0;
-  std::string name{};  // It is quoted and qualified.
-  std::string file{};
-  std::string version{};      // It covers whatever decides the text of a row, and which rows the table accepts.
+  std::string name{};     // It is quoted and qualified.
+  std::string file{};     // It changes with the file, and with the functions that a stored generated column may call.
+  std::string version{};  // It covers whatever decides the text of a row, and which rows the table accepts.
   std::string key_version{};  // It is empty if the table has no unique key.
   std::string membership{};   // The OID in pg_publication_rel. It is empty unless the stream has all changes.
   bool is_readable = false, is_owned = false, has_identity = false;
   uint64_t size_bytes = 0;  // An estimate.
   // These statements turn the triggers and rules off and on that would fire in spite of session_replication_role.
   std::string disable_triggers{}, enable_triggers{};
-  std::vector<Column> columns{};  // Generated columns are left out.
-  std::vector<size_t> key{};      // Positions in `columns`. Without a unique key, it has all of them.
+  std::string generated_columns{};  // The quoted names of the stored ones, separated by commas.
+  std::vector<Column> columns{};    // Generated columns are left out.
+  std::vector<size_t> key{};        // Positions in `columns`. Without a unique key, it has all of them.
 
   bool has_key() const { return !key_version.empty(); }
   std::string column_list() const;

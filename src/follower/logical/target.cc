@@ -80,7 +80,7 @@ Status create_target(Session& session, Parameters admin, const Row& locale) {
     ALTER DATABASE {} OWNER TO helium_source_roles; ALTER SCHEMA public OWNER TO helium_applier;
     SET ROLE helium_applier; CREATE SCHEMA helium; GRANT USAGE ON SCHEMA helium TO PUBLIC;
     CREATE TABLE helium.source_state (position pg_lsn, schema_version text, tables text, catalog text, server_start text,
-                                      verified_at bigint, omitted text, different text, repaired text);
+                                      verified_at bigint, omitted text, different text, repaired text, miscomputed text);
     INSERT INTO helium.source_state VALUES ('0/0'))",
                                          quote_identifier(database))));
   return {};
@@ -165,7 +165,7 @@ Result<TargetState> read_state(Session& target) {
   HELIUM_ASSIGN(const Row row, target.query_one("TABLE helium.source_state"));
   HELIUM_ASSIGN(const Lsn position, parse_lsn(row.text(0)));
   return TargetState{position,      row.text(1), row.text(2), row.text(3), row.text(4),
-                     row.number(5), row.text(6), row.text(7), row.text(8)};
+                     row.number(5), row.text(6), row.text(7), row.text(8), row.text(9)};
 }
 
 Status commit_position(Session& target, Lsn previous, Lsn position) {
@@ -178,11 +178,13 @@ Status commit_position(Session& target, Lsn previous, Lsn position) {
 }
 
 Status commit_state(Session& target, Lsn previous, const TargetState& state) {
-  HELIUM_TRY(target.query(R"(
+  HELIUM_TRY(target.query(
+      R"(
     UPDATE helium.source_state SET schema_version = $1, server_start = $4, verified_at = $5, omitted = $6, different = $7, repaired = $8,
+      miscomputed = $9,
       tables = CASE tables WHEN $2 THEN tables ELSE $2 END, catalog = CASE catalog WHEN $3 THEN catalog ELSE $3 END)",
-                          {state.schema_version, state.tables, state.catalog, state.server_start,
-                           std::to_string(state.verified_at), state.omitted, state.different, state.repaired}));
+      {state.schema_version, state.tables, state.catalog, state.server_start, std::to_string(state.verified_at),
+       state.omitted, state.different, state.repaired, state.miscomputed}));
   return commit_position(target, previous, state.position);
 }
 

@@ -20,6 +20,10 @@ struct TargetState {
   int64_t verified_at = 0;                            // In Unix seconds.
   // These are lists of names for the user.
   std::string omitted{}, different{}, repaired{};
+  // The OIDs, each in parentheses, of the tables whose generated columns get other values here than the source has.
+  std::string miscomputed{};
+
+  bool is_miscomputed(uint32_t oid) const { return miscomputed.contains("(" + std::to_string(oid) + ")"); }
 };
 
 // Creates the source's roles and memberships, without passwords. `admin` is a superuser's way to the target's server.

@@ -16,6 +16,7 @@ import pytest
 from harness.cluster import wait_until
 from harness.control_nodes import ROLES, project_name, rename, rename_eventually, using, wait_for_leader, wait_until_spread
 from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.sources import Followed, servers  # noqa: F401
 
 ETCD_PORT = 7493
 ETH_P_ALL = 3
@@ -262,3 +263,22 @@ def test_a_removed_control_node_cannot_use_etcd(cluster):
     cluster.wait_until_healthy()
     others.append(cluster.hosts["d"])
     assert refuse("member.crt") and refuse("forged.crt") and cluster.main.sql("TABLE t") == 1
+
+
+@pytest.mark.long
+def test_a_source_is_followed_and_read_after_the_loss_of_the_leader(cluster, network, servers):  # noqa: F811
+    source = servers.primary(listen_addresses="0.0.0.0")
+    source.sql("CREATE TABLE t AS SELECT 1 AS n")
+    main = Followed.add(cluster.api, source.url().replace("127.0.0.1", network.address))
+    read = ("branch", "psql", "--project", main.project_id, "-Atc", "SELECT sum(n) FROM t")
+    assert cluster.helium(*read).strip() == "1"
+    wait_until_spread(cluster)
+    cluster.host.crash()
+    source.sql("INSERT INTO t VALUES (2)")
+    for name in "bc":
+        with using(cluster, name):
+            def is_current():
+                result = cluster.run(*read, check=False)
+                print(result.stderr)
+                return result.stdout.strip() == "3"
+            wait_until(is_current, 120, "the new row", 1)

@@ -62,3 +62,12 @@ def test_hostile_tars_and_wal_fail_only_their_source(own_api, servers):
         assert main.value("SELECT to_regclass('t')") is None
     neighbour.catch_up(source)
     assert neighbour.value("SELECT min(word) FROM t") == "honest"
+
+
+def test_a_backup_with_too_many_other_bytes_is_refused(own_api, servers):
+    source = servers.primary()
+    with open(source.data / "global" / "stray", "wb") as file:
+        file.truncate(100 << 20)
+    added = Followed.add(own_api, source.url(), wait=False).added
+    own_api.finish(added, "failed")
+    assert "more than 64 MB" in own_api.operation(added["operations"][0])["error"]

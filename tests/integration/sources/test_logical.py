@@ -174,3 +174,15 @@ def test_a_cutover_repairs_differences_waits_for_the_writers_and_has_a_way_back(
     wait_until(lambda: service.sql("TABLE payment ORDER BY id") == new.sql("TABLE payment ORDER BY id"), 60)
     service.admin.sql("DROP SUBSCRIPTION way_back")
     main.wait_for(lambda status: "after the cutover" in status["error"], "the late write")
+
+
+@pytest.mark.long
+def test_a_change_without_a_migration_copies_the_database(service, follow):
+    service.sql(ACCOUNTS + "; CREATE TABLE base (id int PRIMARY KEY); CREATE TABLE heir (id int PRIMARY KEY); INSERT INTO heir VALUES (1)")
+    copy = follow()
+    copy.take_copied_tables()
+    with in_background(service, pay):
+        service.sql("ALTER TABLE heir INHERIT base")
+        copy.catch_up()
+    copy.check()
+    assert copy.take_copied_tables() == ["account", "base", "heir", "payment"]

@@ -7,7 +7,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.sources import Followed
-from logical_support import ACCOUNTS, Target, service, version  # noqa: F401
+from logical_support import ACCOUNTS, Service, Target, service, version  # noqa: F401
 
 pytestmark = pytest.mark.long
 
@@ -99,3 +99,72 @@ def test_memberships_keep_their_options(own_api, service):
     copy.catch_up()
     rights = "SELECT pg_has_role('app', name, 'USAGE'), pg_has_role('app', name, 'SET') FROM unnest('{reader,pg_monitor}'::name[]) name"
     assert copy.sql(rights) == [(False, True), (True, False)]
+
+
+def test_changes_of_types_and_functions_reach_the_rows_that_use_them(api, service, follow):
+    function = "CREATE OR REPLACE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1 * %d';"
+    service.sql(function % 2 + """
+        CREATE TYPE s AS ENUM ('active', 'closed'); CREATE TABLE t (id int PRIMARY KEY, s s); INSERT INTO t VALUES (1, 'active');
+        CREATE TABLE a (id int PRIMARY KEY, b text); CREATE TABLE log (id int PRIMARY KEY, r a[]);
+        CREATE TABLE g (n int PRIMARY KEY, v int GENERATED ALWAYS AS (f(n)) STORED); INSERT INTO g VALUES (10)""")
+    copy, found = follow(), []
+    for table, change in (("t", "ALTER TYPE s RENAME VALUE 'active' TO 'legacy'; ALTER TYPE s ADD VALUE 'active'"),
+                          ("log", "ALTER TABLE a DROP b, ADD c text; INSERT INTO log VALUES (1, ARRAY['(1,new)'::a])"),
+                          ("g", function % 3 + "UPDATE g SET n = n")):
+        copy.catch_up()
+        service.sql(change)
+        copy.catch_up()
+        found.append([each.sql(f"TABLE {table}") for each in (service, copy)])
+    assert [pair for pair in found if pair[0] != pair[1]] == []
+
+    for change in (function % 4, "CREATE VIEW unrelated AS SELECT 1"):  # The source keeps the results of the old function.
+        service.sql(change)
+        copy.catch_up()
+        assert "public.g" in copy.problems()["generated_columns"]
+    assert "public.g" in str(api.send("POST", copy.main.project + "/source/cutover", {"rehearsal": True}))
+    service.sql("UPDATE g SET n = n; DROP VIEW unrelated")
+    copy.catch_up()
+    assert "generated_columns" not in copy.problems()
+
+
+PARTITIONS = """CREATE TABLE p (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
+                CREATE FUNCTION bump() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.n := NEW.n + 1; RETURN NEW; END';
+                CREATE TRIGGER bump BEFORE INSERT ON p FOR EACH ROW EXECUTE FUNCTION bump(); ALTER TABLE p ENABLE ALWAYS TRIGGER bump;"""
+
+
+@pytest.mark.parametrize("version", [14, 15])
+def test_the_trigger_of_a_partition_does_not_fire_again(own_api, service):
+    service.sql(PARTITIONS)
+    copy = Target(service, Followed.add(own_api, service.url, accepted_risks=["dropped_key"]))
+    service.sql("CREATE TABLE p1 PARTITION OF p DEFAULT")
+    copy.catch_up()
+    service.sql("INSERT INTO p VALUES (1, 0)")
+    if service.version == 14:  # Only a superuser can disable it there.
+        copy.main.wait_for(lambda status: "system trigger" in status["error"], "the refusal")
+        assert copy.sql("TABLE p") == []
+    else:
+        copy.check()
+
+
+def test_a_cutover_names_the_definitions_that_are_not_copied(api, service, follow):
+    service.sql(PARTITIONS + """CREATE TABLE p1 PARTITION OF p DEFAULT; CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2);
+        ALTER TABLE p1 DISABLE TRIGGER bump; CREATE UNLOGGED SEQUENCE ticket;
+        CREATE UNIQUE INDEX whole ON ONLY p (id, n); CREATE UNIQUE INDEX part ON p1 (id, n); ALTER INDEX whole ATTACH PARTITION part""")
+    refusal = str(api.send("POST", follow().main.project + "/source/cutover", {"rehearsal": True}))
+    assert all(each in refusal for each in ("public.ticket", "trigger bump on public.p1", "index public.part")), refusal
+
+
+def test_a_move_to_another_database_or_server_leaves_nothing_behind(api, service, temp_dir):
+    main = Followed.add(api, service.url, accepted_risks=["dropped_key"])
+    service.admin.sql("CREATE DATABASE other OWNER app")
+    url = service.url.replace("/shop", "/other")
+    assert "new copy" in str(api.send("PATCH", main.project + "/source", {"source": {"url": url}}))
+    main.command("resume", "--url", url, "--copy")
+    main.catch_up(service)
+    wait_until(lambda: service.sql("SELECT database FROM pg_replication_slots UNION SELECT pubname FROM pg_publication") == [("other",)], 60)
+    with Service(temp_dir / "second", service.server.pg_port + 1) as second:
+        second.admin.sql("CREATE DATABASE other OWNER app")
+        main.command("resume", "--url", second.url.replace("/shop", "/other"), "--copy")
+        wait_until(lambda: service.sql("TABLE pg_replication_slots") == [], 60)
+        main.catch_up(second)
+        main.command("remove")

@@ -209,3 +209,14 @@ def test_a_cutover_needs_proof_that_no_host_is_a_primary(own_api, servers):
     second.sql("SELECT pg_reload_conf(), pg_promote()")
     main.wait_for(lambda status: not status["is_shut_down"], "the doubt about the second host")
     assert "shut down cleanly" in own_api.send("POST", main.project + "/source/cutover", {})[1]["message"]
+
+
+def test_the_slot_on_a_standby_does_not_hold_old_wal(own_api, servers):
+    first = servers.primary()
+    second = servers.standby(first)
+    main = Followed.add(own_api, first.url(second))
+    second.sql(f"SELECT pg_create_physical_replication_slot('{main.status()['slot']}', true)")  # as on a former primary
+    first.sql("CREATE TABLE t ()")
+    end = first.lsn()
+    main.catch_up(first)
+    wait_until(lambda: second.value("SELECT restart_lsn >= %s FROM pg_replication_slots", end), 120, "the slot to advance", 1)

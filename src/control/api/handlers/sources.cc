@@ -135,6 +135,11 @@ void check_source_share(Call& call, const std::string& org_id) {
                    "Ask the server's operator to give up on them.");
 }
 
+bool has_other_database(const wire::SourceCheck& one, const wire::SourceCheck& other) {
+  const auto database = [](const std::string& address) { return address.substr(address.find('/') + 1); };
+  return one.mode == wire::SourceMode::kLogical && database(one.address) != database(other.address);
+}
+
 // The slot on the previous server becomes a removed source of its own, so that it is dropped or reported.
 void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& source) {
   const wire::SourceOptions options = or_throw(sources::full_order(call.cluster, previous)).options;
@@ -142,7 +147,9 @@ void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& s
   previous.is_removed = true;
   or_throw(sources::set_options(call.cluster, previous, options));
   sources::stage_source(call.cluster, previous);
-  source.order.slot = "helium_" + to_string(previous.tenant).substr(0, 16);
+  // An upgraded server has inherited the publication, which must stay in use.
+  if (!source.is_logical() || has_other_database(source.check, previous.check))
+    source.order.slot = "helium_" + to_string(previous.tenant).substr(0, 16);
 }
 
 void add_source(Call& call) {
@@ -196,6 +203,8 @@ void update_source(Call& call) {
     if (source.check.system_id != order.system_id && !input["copy"].flag())
       reject_request(kNotAllowed, "the URL leads to another or an upgraded cluster",
                      "Ask for a new copy to follow that one.");
+    if (has_other_database(source.check, previous.check) && !input["copy"].flag())
+      reject_request(kNotAllowed, "the URL names another database", "Ask for a new copy to follow that one.");
   }
   if (input["copy"].flag()) {
     source.order.needs_copy = true;
@@ -203,7 +212,9 @@ void update_source(Call& call) {
     source.stop_reason = "a user has asked for it";
   }
   call.submit([&](control::Operation&, state::Instant) {
-    const bool moves = source.check.mode == wire::SourceMode::kPhysical && source.check.hosts != previous.check.hosts;
+    const bool moves = has_other_database(source.check, previous.check) ||
+                       (source.check.hosts != previous.check.hosts &&
+                        (!source.is_logical() || source.check.system_id != previous.check.system_id));
     if (moves || input["copy"].flag()) check_source_share(call, source.org_id);
     if (moves) stage_move_of_slot(call, previous, source);
     or_throw(sources::set_options(call.cluster, source, order.options));

@@ -27,10 +27,11 @@ Status refuse_losses(const Source& source, const wire::SourceReport& report,
                      const std::vector<wire::SourceProblem>& notes) {
   std::string losses;
   for (const wire::SourceProblem& each : report.problems)
-    for (const char* id : {"unreadable_tables", "unreadable_views", "omitted_objects", "different_objects"})
+    for (const char* id :
+         {"unreadable_tables", "unreadable_views", "omitted_objects", "different_objects", "generated_columns"})
       if (each.id == id) losses += each.message + " ";
   for (const wire::SourceProblem& each : notes)
-    for (const char* id : {"large_objects", "extension_tables", "unlogged_rows"})
+    for (const char* id : {"large_objects", "extension_tables", "unlogged_rows", "partition_objects"})
       if (each.id == id) losses += each.message + " ";
   if (losses.empty() || source.accepts("incomplete_cutover")) return {};
   return fail(kNotAllowed, "the branch lacks some contents of the source",
