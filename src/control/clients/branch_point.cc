@@ -41,6 +41,20 @@ Result<Lsn> query_lsn_at(const state::ClusterConfig& config, const TenantTimelin
   return lsn_field(response, "lsn");
 }
 
+Status check_was_not_behind(const state::TimelineConfig& timeline, Timestamp time) {
+  for (size_t i = 0; i + 1 < timeline.lag_periods.size(); i += 2) {
+    const Timestamp start{std::chrono::milliseconds(timeline.lag_periods[i])},
+        end{std::chrono::milliseconds(timeline.lag_periods[i + 1])};
+    if (start < time && time <= end)
+      return fail(
+          kInvalidRequest,
+          fmt::format("branch '{}' was far behind its source at {}", timeline.branch_name, format_timestamp(time)),
+          fmt::format("Choose a time {}after {}.", i == 0 ? "" : "before " + format_timestamp(start) + " or ",
+                      format_timestamp(end)));
+  }
+  return {};
+}
+
 Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
                    const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
@@ -48,12 +62,14 @@ Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, c
     return fail(ErrorCode::kInvalid, fmt::format("time {} is in the future", format_timestamp(time)),
                 "Check the time zone.");
   }
+  HELIUM_TRY(check_was_not_behind(timeline, time));
   const bool is_complete = !timeline.branch.has_source || wait_for_source_time(timeline.id, time);
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
   const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
   HELIUM_ASSIGN(const Lsn last_commit, is_complete ? Lsn::max() : query_lsn_at(config, {tenant, timeline.id}, now));
   HELIUM_ASSIGN(const Lsn lsn, query_lsn_at(config, {tenant, timeline.id}, time));
-  if (lsn < last_commit) return lsn;
+  // In the logical mode, a later commit in Helium does not show that the source's commits have arrived.
+  if (lsn < last_commit && (is_complete || !timeline.first_copy_lsn || source_time(timeline.id) == 0)) return lsn;
   return fail(kInvalidRequest,
               fmt::format("branch '{}' may lack commits that its source made before {}", timeline.branch_name,
                           format_timestamp(time)),

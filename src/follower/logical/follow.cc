@@ -101,6 +101,7 @@ class LogicalFollower {
   Status run_sync(SyncOptions options, const SourceMoment& start) {
     const wire::SourceOrder& order = context_.order;
     const bool is_requested = has_request(order);
+    options.source_time = start.time;
     options.is_final = is_requested && order.is_final_sync;
     options.verifies |= is_requested && !order.is_final_sync;
     const bool has_lost_slot = !options.has_slot && state_.position.is_valid();
@@ -130,7 +131,7 @@ class LogicalFollower {
     next_stale_copy_ =
         Clock::now() + (has_read_everything ? kStaleCopyTime : std::max(kStaleCopyTime, time * kPauseFactor));
     if (has_lost_slot) next_new_slot_ = Clock::now() + time * kPauseFactor;
-    complete_until_ = start.time;
+
     HELIUM_ASSIGN(const Problems problems, options.is_final ? check_final_sync() : Problems());
     return is_requested ? complete_request(problems) : Status();
   }
@@ -201,7 +202,9 @@ class LogicalFollower {
       report.error.clear();
       report.commit_lsn = position;
       report.source_lsn = std::max(report.source_lsn, position);
-      report.complete_until = std::max(report.complete_until, complete_until_);
+      report.complete_until = std::max(report.complete_until, state_.lag.complete_until);
+      report.lag_start = state_.lag.start;
+      report.lag_end = state_.lag.end;
     });
   }
 
@@ -286,15 +289,17 @@ class LogicalFollower {
     if (applier.has_failed_table()) return false;
 
     const Lsn position = stream.position();
+    const int64_t source_time =
+        position >= now.lsn ? now.time : std::max(commit_time, position >= last_poll_.lsn ? last_poll_.time : 0);
+    if (xids.empty()) state_.lag.complete_until = std::max(state_.lag.complete_until, source_time);
     if (!xids.empty() || !sequence_values->empty() ||
         (position > state_.position && polled_at > committed_at_ + kIdleCommitTime)) {
       HELIUM_TRY(target.execute((xids.empty() ? "BEGIN;" : "") + *sequence_values));
-      HELIUM_TRY(commit_position(target, state_.position, position));
-      stream.confirm(state_.position = position);
+      HELIUM_TRY(commit_position(target, state_, position, source_time));
+      stream.confirm(position);
       committed_at_ = polled_at;
     }
-    complete_until_ =
-        position >= now.lsn ? now.time : std::max(commit_time, position >= last_poll_.lsn ? last_poll_.time : 0);
+
     last_poll_ = now;
     report_position(position);
     return true;
@@ -303,7 +308,7 @@ class LogicalFollower {
   Context& context_;
   TargetState& state_;
   SourceMoment last_poll_;
-  int64_t complete_until_ = 0;
+
   uint64_t completed_request_ = 0, written_rows_ = 0;
   Problems cutover_problems_;
   Clock::time_point committed_at_, next_stale_copy_, next_new_slot_;

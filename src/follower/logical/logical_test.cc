@@ -7,11 +7,29 @@
 
 #include "follower/logical/applier.h"
 #include "follower/logical/net_changes.h"
+#include "follower/logical/lag_record.h"
 
 namespace helium::follower::logical {
 namespace {
 
 using namespace std::string_view_literals;
+
+TEST(LagRecord, EachTimeIsInAPeriodOrHasRecentRows) {
+  std::mt19937 random(1);
+  LagRecord record;
+  int short_lags = 0;
+  for (int64_t now = 1'000'000, step = 0; step < 10'000; ++step) {
+    const int64_t previous = std::exchange(now, now + 1 + random() % 50'000);
+    const LagRecord old = std::exchange(record, record.after_commit(now, now - random() % 70'000));
+    if (now - old.complete_until > LagRecord::kLimit) {
+      ASSERT_TRUE(record.start <= previous && record.end >= now) << step;
+    } else {
+      ASSERT_TRUE(record.start == old.start && record.end == old.end) << step;
+      ++short_lags;
+    }
+  }
+  EXPECT_GT(short_lags, 1000);
+}
 
 TEST(Pgoutput, ParsesAnUpdateAndRefusesEachTruncation) {
   const auto bytes = "U\0\0\x40\1K\0\2t\0\0\0\1xnN\0\2t\0\0\0\2yzu"sv;

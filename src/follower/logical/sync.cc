@@ -53,9 +53,7 @@ class Sync {
       state_.verified_at = std::time(nullptr);
       state_.repaired = list_names(repaired_);
     }
-    HELIUM_TRY(commit_state(target_, context_.state.position, state_));
-    context_.state = std::move(state_);
-    return {};
+    return commit_state(target_, context_.state, std::move(state_), options_.source_time);
   }
 
  private:

@@ -10,9 +10,10 @@
 namespace helium::follower::logical {
 
 struct SyncOptions {
-  bool has_slot = true;   // Without a usable slot, a new one is created and all tables are compared.
-  bool verifies = false;  // The tables that follow the stream are compared too.
-  bool is_final = false;  // All materialized views are refreshed.
+  bool has_slot = true;     // Without a usable slot, a new one is created and all tables are compared.
+  bool verifies = false;    // The tables that follow the stream are compared too.
+  bool is_final = false;    // All materialized views are refreshed.
+  int64_t source_time = 0;  // The source's time before the sync, in Unix milliseconds.
 };
 
 // Updates the context's state. After an error, its sessions must be closed.

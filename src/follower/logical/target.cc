@@ -80,7 +80,8 @@ Status create_target(Session& session, Parameters admin, const Row& locale) {
     ALTER DATABASE {} OWNER TO helium_source_roles; ALTER SCHEMA public OWNER TO helium_applier;
     SET ROLE helium_applier; CREATE SCHEMA helium; GRANT USAGE ON SCHEMA helium TO PUBLIC;
     CREATE TABLE helium.source_state (position pg_lsn, schema_version text, tables text, catalog text, server_start text,
-                                      verified_at bigint, omitted text, different text, repaired text, miscomputed text);
+                                      verified_at bigint, omitted text, different text, repaired text, miscomputed text,
+                                      complete_until bigint, lag_start bigint, lag_end bigint);
     INSERT INTO helium.source_state VALUES ('0/0'))",
                                          quote_identifier(database))));
   return {};
@@ -164,28 +165,46 @@ Result<wire::SourceCatalog> read_roles_and_database(Session& target) {
 Result<TargetState> read_state(Session& target) {
   HELIUM_ASSIGN(const Row row, target.query_one("TABLE helium.source_state"));
   HELIUM_ASSIGN(const Lsn position, parse_lsn(row.text(0)));
-  return TargetState{position,      row.text(1), row.text(2), row.text(3), row.text(4),
-                     row.number(5), row.text(6), row.text(7), row.text(8), row.text(9)};
+  return TargetState{position,
+                     row.text(1),
+                     row.text(2),
+                     row.text(3),
+                     row.text(4),
+                     row.number(5),
+                     row.text(6),
+                     row.text(7),
+                     row.text(8),
+                     row.text(9),
+                     {row.number(10), row.number(11), row.number(12)}};
 }
 
-Status commit_position(Session& target, Lsn previous, Lsn position) {
-  HELIUM_ASSIGN(const uint64_t count,
-                target.execute(fmt::format("UPDATE helium.source_state SET position = '{}' WHERE position = '{}'",
-                                           to_string(position), to_string(previous))));
+Status commit_position(Session& target, TargetState& state, Lsn position, int64_t source_time) {
+  const LagRecord lag = state.lag.after_commit(
+      std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1), source_time);
+  HELIUM_ASSIGN(
+      const uint64_t count,
+      target.execute(fmt::format(
+          "UPDATE helium.source_state SET position = '{}', complete_until = {}, lag_start = {}, lag_end = {} WHERE position = '{}'",
+          to_string(position), lag.complete_until, lag.start, lag.end, to_string(state.position))));
   if (count != 1) return fail(ErrorCode::kFenced, "another follower has written to the branch");
   HELIUM_TRY(target.execute("COMMIT"));
+  state.position = position;
+  state.lag = lag;
   return {};
 }
 
-Status commit_state(Session& target, Lsn previous, const TargetState& state) {
+Status commit_state(Session& target, TargetState& state, TargetState next, int64_t source_time) {
   HELIUM_TRY(target.query(
       R"(
     UPDATE helium.source_state SET schema_version = $1, server_start = $4, verified_at = $5, omitted = $6, different = $7, repaired = $8,
       miscomputed = $9,
       tables = CASE tables WHEN $2 THEN tables ELSE $2 END, catalog = CASE catalog WHEN $3 THEN catalog ELSE $3 END)",
-      {state.schema_version, state.tables, state.catalog, state.server_start, std::to_string(state.verified_at),
-       state.omitted, state.different, state.repaired, state.miscomputed}));
-  return commit_position(target, previous, state.position);
+      {next.schema_version, next.tables, next.catalog, next.server_start, std::to_string(next.verified_at),
+       next.omitted, next.different, next.repaired, next.miscomputed}));
+  HELIUM_TRY(commit_position(target, state, next.position, source_time));
+  next.lag = state.lag;
+  state = std::move(next);
+  return {};
 }
 
 }  // namespace helium::follower::logical

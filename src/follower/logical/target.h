@@ -9,6 +9,7 @@
 #include <string>
 #include "common/base/lsn.h"
 #include "follower/logical/sessions.h"
+#include "follower/logical/lag_record.h"
 
 namespace helium::follower::logical {
 
@@ -22,6 +23,7 @@ struct TargetState {
   std::string omitted{}, different{}, repaired{};
   // The OIDs, each in parentheses, of the tables whose generated columns get other values here than the source has.
   std::string miscomputed{};
+  LagRecord lag{};
 
   bool is_miscomputed(uint32_t oid) const { return miscomputed.contains("(" + std::to_string(oid) + ")"); }
 };
@@ -37,8 +39,9 @@ Result<SessionPointer> open_target(Session& source, const Parameters& admin);
 Result<wire::SourceCatalog> read_roles_and_database(Session& target);
 
 Result<TargetState> read_state(Session& target);
-// These end the open transaction. They return kFenced if the stored position is not `previous`.
-Status commit_position(Session& target, Lsn previous, Lsn position);
-Status commit_state(Session& target, Lsn previous, const TargetState& state);
+// These end the open transaction, whose rows are those that the source had at `source_time`, and then update `state`.
+// They return kFenced if the stored position is not that of `state`.
+Status commit_position(Session& target, TargetState& state, Lsn position, int64_t source_time);
+Status commit_state(Session& target, TargetState& state, TargetState next, int64_t source_time);
 
 }  // namespace helium::follower::logical

@@ -14,7 +14,7 @@ import threading
 import pytest
 
 from harness.cluster import wait_until
-from harness.control_nodes import ROLES, project_name, rename, rename_eventually, using, wait_for_leader, wait_until_spread
+from harness.control_nodes import ROLES, project_name, rename, rename_eventually, start_first_node, using, wait_for_leader, wait_until_spread
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.sources import Followed, servers  # noqa: F401
 
@@ -266,7 +266,12 @@ def test_a_removed_control_node_cannot_use_etcd(cluster):
 
 
 @pytest.mark.long
-def test_a_source_is_followed_and_read_after_the_loss_of_the_leader(cluster, network, servers):  # noqa: F811
+def test_a_source_is_followed_and_read_after_the_loss_of_the_leader(one_machine, network, servers):  # noqa: F811
+    cluster = one_machine
+    start_first_node(cluster)
+    for name in "bc":
+        cluster.join(name, ROLES + ",compute,proxy")
+    cluster.wait_until_healthy()
     source = servers.primary(listen_addresses="0.0.0.0")
     source.sql("CREATE TABLE t AS SELECT 1 AS n")
     main = Followed.add(cluster.api, source.url().replace("127.0.0.1", network.address))

@@ -186,3 +186,30 @@ def test_a_change_without_a_migration_copies_the_database(service, follow):
         copy.catch_up()
     copy.check()
     assert copy.take_copied_tables() == ["account", "base", "heir", "payment"]
+
+
+@pytest.mark.long
+def test_the_history_begins_with_the_first_copy_and_refuses_times_of_a_long_lag(service, follow):
+    def now():
+        return service.value("SELECT now()").isoformat()
+
+    def balance_at(moment):
+        result = main.cluster.run("branch", "psql", "main", "--at", moment, "--", "-Atc", "SELECT sum(balance) FROM account", check=False)
+        return result.stdout.strip() or result.stderr
+
+    service.sql(ACCOUNTS)
+    main = follow().main
+    before = now()
+    main.catch_up(service)
+    service.sql("UPDATE account SET balance = 0 WHERE id = 2")
+    main.catch_up(service)
+    main.command("pause")
+    service.sql("UPDATE account SET balance = 4711 WHERE id = 1")
+    during = now()
+    service.sql("SELECT pg_sleep(61)")
+    main.command("resume")
+    main.catch_up(service)
+    assert (balance_at(before), balance_at(now())) == ("0", "4711")
+    assert "4711" in main.cluster.helium("row-history", "account", "id=1")
+    main.command("remove")
+    assert "far behind its source" in balance_at(during)

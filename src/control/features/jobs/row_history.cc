@@ -58,7 +58,8 @@ class ComputeRowSource : public RowSource {
     if (lsn < request_.oldest_lsn) return std::nullopt;
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_.engine().borrow_cluster());
     HELIUM_ASSIGN(const State state, in_history(*cluster, lsn));
-    if (lsn < cluster->config.find_timeline({state.tenant, state.timeline})->start_lsn) return std::nullopt;
+    const state::TimelineConfig& timeline = *cluster->config.find_timeline({state.tenant, state.timeline});
+    if (lsn < timeline.first_copy_lsn.value_or(timeline.start_lsn)) return std::nullopt;
     const Result<State> leased = lease_state(*cluster, state);
     if (leased) return leased->lsn;
     if (leased.error().code == kInvalidRequest) return std::nullopt;

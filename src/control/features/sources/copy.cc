@@ -11,6 +11,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
 #include "control/features/sources/follower.h"
+#include "control/clients/branch_point.h"
 
 namespace helium::sources {
 namespace {
@@ -92,9 +93,16 @@ class SourceCopy {
   }
 
   Result<bool> finish() {
+    std::optional<Lsn> first_copy_lsn;
+    if (const state::TimelineConfig* const timeline = cluster_.config.find_timeline(id_);
+        timeline != nullptr && source_.is_logical()) {
+      HELIUM_ASSIGN(first_copy_lsn, clients::resolve_now(cluster_.config, id_.tenant, *timeline));
+    }
     HELIUM_TRY(update_source(cluster_, source_, [&] {
       source_.order.needs_copy = false;
       source_.stop_reason.clear();
+      if (state::TimelineConfig* const timeline = cluster_.config.find_timeline(id_))
+        timeline->first_copy_lsn = first_copy_lsn;
       return stage_catalog_of_source(cluster_, source_, id_.timeline);
     }));
     (void)exchange_with_follower(cluster_, source_, id_.timeline);

@@ -146,11 +146,15 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
   const bool has_new_catalog = !report.catalog.roles.empty() && report.catalog != source.check.catalog;
   const auto lasting =
       std::ranges::find(report.problems, std::string(wire::kUnreadablePages), &wire::SourceProblem::id);
-  if (has_new_catalog || (!report.history.empty() && report.history != source.order.history) ||
+  const state::TimelineConfig* const known = std::as_const(cluster.config).find_timeline({source.tenant, timeline});
+  const bool has_new_lag = known != nullptr && with_lag_period(known->lag_periods, report) != known->lag_periods;
+  if (has_new_catalog || has_new_lag || (!report.history.empty() && report.history != source.order.history) ||
       (lasting != report.problems.end() && source.lasting_problems.empty())) {
     HELIUM_TRY(update_source(cluster, source, [&] {
       if (!report.history.empty()) source.order.history = report.history;
       if (lasting != report.problems.end()) source.lasting_problems = {*lasting};
+      if (state::TimelineConfig* const stored = cluster.config.find_timeline({source.tenant, timeline}))
+        stored->lag_periods = with_lag_period(stored->lag_periods, report);
       if (has_new_catalog) source.check.catalog = report.catalog;
       return stage_catalog_of_source(cluster, source, timeline);
     }));

@@ -9,6 +9,17 @@
 namespace helium::sources {
 namespace {
 
+TEST(LagPeriods, AreExtendedAndJoinedButNeverForgotten) {
+  using Periods = std::vector<uint64_t>;
+  EXPECT_EQ(with_lag_period({0, 5}, {}), (Periods{0, 5}));
+  EXPECT_EQ(with_lag_period({0, 5}, {.lag_start = 0, .lag_end = 7}), (Periods{0, 7}));
+  Periods periods;
+  for (int64_t i = 0; i < 64; ++i) periods = with_lag_period(periods, {.lag_start = 10 * i, .lag_end = 10 * i + 1});
+  const Periods joined = with_lag_period(periods, {.lag_start = 633, .lag_end = 700});
+  periods.back() = 700;
+  EXPECT_EQ(joined, periods);
+}
+
 TEST(Source, NoFollowerRunsAfterACutoverARemovalOrAPause) {
   using enum SourceAction;
   EXPECT_EQ(choose_action({}, true, false, 5), kFollow);

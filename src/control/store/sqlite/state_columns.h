@@ -36,12 +36,12 @@ HELIUM_FIELD_LIST(TenantConfig, id, pageserver, moving_to, left_at, (name, proje
                   (stores_passwords, project.stores_passwords), (settings, project.settings), assignment)
 
 HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members,
-                  confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, (branch_id, branch.id),
-                  (label, branch.label), (created_at, branch.created_at), (updated_at, branch.updated_at),
-                  (reset_at, branch.reset_at), (expires_at, branch.expires_at), (deleted, branch.deleted),
-                  (is_purging, branch.is_purging), (is_protected, branch.is_protected), (is_closed, branch.is_closed),
-                  (annotation, branch.annotation), (meant_to_replace, branch.source_branch_id),
-                  (has_source, branch.has_source))
+                  confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, first_copy_lsn,
+                  lag_periods, (branch_id, branch.id), (label, branch.label), (created_at, branch.created_at),
+                  (updated_at, branch.updated_at), (reset_at, branch.reset_at), (expires_at, branch.expires_at),
+                  (deleted, branch.deleted), (is_purging, branch.is_purging), (is_protected, branch.is_protected),
+                  (is_closed, branch.is_closed), (annotation, branch.annotation),
+                  (meant_to_replace, branch.source_branch_id), (has_source, branch.has_source))
 
 // Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
 struct ColumnWriter {
