@@ -322,17 +322,17 @@ class ScriptWriter {
       const std::string name = identifier(value.relation.schema) + "." + identifier(value.relation.name);
       const std::string call =
           fmt::format("setval({}, {}, {})", quote_literal(name), value.last_value, value.is_called);
-      if (!is_repair_ || !sequence.a) {
-        sql += "SELECT " + call + ";\n";
-        continue;
-      }
-      // A sequence only moves forward, which it must after the undo of TRUNCATE ... RESTART IDENTITY.
-      const ObjectId id = find(b_relations_, value.relation);
+      const ObjectId id = find(b_relations_, value.relation), old = id == kNone ? kNone : comparison_.matching.to_a[id];
       const bool descends = id != kNone && comparison_.b[id].get("increment").starts_with('-');
-      if (value.is_called &&
-          (descends ? value.last_value <= sequence.a->last_value : value.last_value >= sequence.a->last_value))
+      const bool advances =
+          sequence.a && value.is_called &&
+          (descends ? value.last_value <= sequence.a->last_value : value.last_value >= sequence.a->last_value);
+      // The database may have used further values since. A repair also advances a sequence that TRUNCATE has restarted.
+      if (advances && (is_repair_ || (old != kNone && comparison_.a[old].properties == comparison_.b[id].properties)))
         sql += fmt::format("SELECT {} FROM {} WHERE last_value {} {};\n", call, name,
                            descends ? ">=" : "<=", value.last_value);
+      else if (!is_repair_ || !sequence.a)
+        sql += "SELECT " + call + ";\n";
     }
     section("Sequences", sql);
   }

@@ -138,15 +138,19 @@ def test_a_script_respects_later_definitions_and_calls_no_overload(production):
 
 
 @pytest.mark.long
-def test_the_script_of_a_diff_calls_no_overload(production):
+def test_the_script_of_a_diff_calls_no_overload_and_sets_no_sequence_back(production):
     production.both("CREATE TABLE tag (name varchar PRIMARY KEY, code int); INSERT INTO tag VALUES ('a', 1)")
     child = production.branch.child(name="dev")
-    child.sql("UPDATE tag SET code = 2")
+    child.sql("UPDATE tag SET code = 2; SELECT nextval('item_id_seq')")
+    production.sql("SELECT setval('item_id_seq', 500)")
     production.sql("""CREATE ROLE intruder; GRANT CREATE ON SCHEMA public TO intruder; SET ROLE intruder;
                       CREATE FUNCTION equals(varchar, varchar) RETURNS bool LANGUAGE plpgsql AS $$BEGIN RAISE 'an overload has run'; END$$;
                       CREATE OPERATOR = (function = equals, leftarg = varchar, rightarg = varchar)""")
     production.sql(child.api.cluster.helium("diff", "dev", "--sql", "--project", child.project_id))
-    assert production.sql("SELECT code FROM tag") == "2"
+    assert production.sql("SELECT code, nextval('item_id_seq') FROM tag") == "2|501"
+    child.sql("ALTER TABLE tag ADD note text DEFAULT 'new'; DELETE FROM tag")
+    production.sql(child.api.cluster.helium("diff", "dev", "--schema-only", "--sql", "--project", child.project_id))
+    assert production.sql("SELECT note FROM tag") == "new"
 
 
 @pytest.mark.long
