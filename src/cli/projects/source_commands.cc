@@ -194,7 +194,7 @@ Status cut_over(const ProjectClient& project) {
       return print_result(
           rehearsal,
           fmt::format(
-              "The rehearsal runs on branch '{}', which expires in a day.\nTry your application with its new password, from 'helium branch connection-string NAME'.{}",
+              "The rehearsal runs on branch '{0}', which expires in a day.\nTry your application with its new password, from 'helium branch connection-string {0}'.{1}",
               field_text(rehearsal.at("branch"), "name"), notes));
     HELIUM_TRY(project.api.change("DELETE", project.path_of(rehearsal.at("branch"))));
     print_progress("The rehearsal has succeeded.{}", notes);

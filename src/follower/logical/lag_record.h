@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <cstdint>
 
-namespace helium::helium::follower::logical {
+namespace helium::follower::logical {
 
 struct LagRecord {
   static constexpr int64_t kLimit = 60'000;
@@ -25,4 +25,4 @@ struct LagRecord {
   }
 };
 
-}  // namespace helium::helium::follower::logical
+}  // namespace helium::follower::logical

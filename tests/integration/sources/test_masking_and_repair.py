@@ -37,6 +37,7 @@ def test_a_followed_server_is_masked_refreshed_and_repaired(own_api, servers, ow
     followed.catch_up(source)
     helium("masking", "refresh", "masked")
     assert emails() == ["example.com"] * 2
+    assert "--branch masked" in cluster.run("masking", "set", "users.name=null", "--project", "shop").stderr
 
     def state():
         return source.sql("SELECT users.*, relowner, relacl::text FROM users JOIN pg_class c ON c.oid = users.tableoid ORDER BY id")

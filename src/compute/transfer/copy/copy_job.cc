@@ -202,11 +202,12 @@ class CopyJob {
                   "Correct the masking rules.");
     }
     if (const std::vector<std::string> missing = labels_of(&SourceColumn::needs_rule); !missing.empty()) {
-      return fail(kCopyRefused,
-                  fmt::format("{} no masking rule: {}",
-                              missing.size() == 1 ? "1 column has" : fmt::format("{} columns have", missing.size()),
-                              list_for_note(missing, 20)),
-                  "Give each column a rule. Use the kind 'keep' for a column that holds nothing sensitive.");
+      return fail(
+          kCopyRefused,
+          fmt::format("{} no masking rule: {}",
+                      missing.size() == 1 ? "1 column has" : fmt::format("{} columns have", missing.size()),
+                      list_for_note(missing, 20)),
+          "Give each column a rule. Use the kind 'keep' for a column that holds nothing sensitive. A refresh uses the rules of the anonymized branch itself.");
     }
     HELIUM_TRY(check_nothing_is_unmasked());
     for (const SourceDatabase& database : databases_) {

@@ -11,7 +11,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
 #include "control/features/sources/follower.h"
-#include "control/clients/branch_point.h"
+#include "control/clients/now.h"
 
 namespace helium::sources {
 namespace {
