@@ -114,6 +114,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, scope, *writer));
     if (scope.is_merge) HELIUM_TRY(write_raw_catalogs(*a, *b, *writer));
     if (scope.is_undo && !scope.is_merge) HELIUM_TRY(writer->put_document("repair", nlohmann::json::object()));
+    if (!reads_rows) HELIUM_TRY(writer->put_document("schema_only", nlohmann::json::object()));
     if (reads_rows) HELIUM_TRY(compare_rows(*a, *b, plan, changes, scope.is_merge, planted_bug, *writer));
     HELIUM_TRY(writer->finish());
     nlohmann::json result = to_json(writer->summary());

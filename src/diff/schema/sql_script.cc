@@ -43,9 +43,9 @@ class ScriptWriter {
       : reader_(reader), summary_(reader.summary()), write_(write) {}
 
   Result<std::vector<Problem>> run() {
-    const Result<nlohmann::json> repair = reader_.document("repair");
-    if (!repair && repair.error().code != ErrorCode::kNotFound) return fail(repair.error());
-    is_repair_ = repair.has_value();
+    HELIUM_ASSIGN(is_repair_, has_document("repair"));
+    HELIUM_ASSIGN(const bool is_schema_only, has_document("schema_only"));
+    options_.has_only_known_rows = !is_schema_only;
     HELIUM_TRY(read_schemas());
     HELIUM_TRY(plan());
     const Catalog original = is_repair_ ? comparison_.a : Catalog();
@@ -82,6 +82,12 @@ class ScriptWriter {
   }
 
  private:
+  Result<bool> has_document(const char* name) const {
+    const Result<nlohmann::json> document = reader_.document(name);
+    if (!document && document.error().code != ErrorCode::kNotFound) return fail(document.error());
+    return document.has_value();
+  }
+
   Status read_schemas() {
     HELIUM_ASSIGN(comparison_, read_comparison(reader_));
     const auto index_relations = [](const Catalog& catalog, std::map<uint32_t, ObjectId>& relations) {
@@ -168,7 +174,7 @@ class ScriptWriter {
         problems_.push_back({entry.name, "The rows of " + entry.name + " could not be read."});
     }
     plan_ = plan_rows(comparison_, tables_, moved_);
-    options_.has_only_known_rows = true;
+
     options_.already_dropped = plan_.dropped_constraints;
     for (const DiffSequence& sequence : summary_.sequences)
       if (!is_repair_ || !sequence.a) options_.set_later.insert(find(b_relations_, sequence.b.relation));
@@ -207,6 +213,9 @@ class ScriptWriter {
     for (const NotCompared& entry : summary_.not_compared)
       out_ += comment_line(
           fmt::format("Not compared: {}{}{}. {}", entry.kind, entry.name.empty() ? "" : " ", entry.name, entry.reason));
+    if (!options_.has_only_known_rows)
+      out_ += comment_line(
+          "It has no rows. Add any backfill yourself, also for a USING clause, and for a new nullable column with a volatile default.");
     for (const std::string& note : migration.notes) out_ += comment_line(note);
     out_ += "SET client_encoding = 'UTF8';\nSET standard_conforming_strings = on;\n";
     // The checks of a repair must see what was committed while it waited for its locks.

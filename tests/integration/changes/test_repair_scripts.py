@@ -160,3 +160,12 @@ def test_the_script_of_a_diff_finds_the_operators_of_extensions_on_a_branch(api)
     main.child(name="dev").sql("UPDATE tree SET n = 2")
     main.sql(api.cluster.helium("diff", "dev", "--sql", "--project", main.project_id))
     assert main.sql("SELECT n FROM tree") == 2
+
+
+@pytest.mark.long
+def test_a_script_without_rows_does_what_the_migration_did(production):
+    production.both("CREATE TYPE s AS ENUM ('active'); CREATE TABLE t (s s); INSERT INTO t VALUES ('active')")
+    child = production.branch.child(name="dev")
+    child.sql("ALTER TYPE s RENAME VALUE 'active' TO 'legacy'; ALTER TYPE s ADD VALUE 'active'; ALTER TABLE t ADD id serial")
+    production.sql(child.api.cluster.helium("diff", "dev", "--schema-only", "--sql", "--project", child.project_id))
+    assert production.sql("TABLE t") == "legacy|1"
