@@ -8,7 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
-#include "common/base/threads/thread.h"
+#include "common/base/threads/for_each.h"
 #include "pageserver/layer/remote/warm_copy.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/layer/partial_dir.h"
@@ -82,25 +82,7 @@ Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment, 
 // Calls `work` for each number below `count`, and stops at the first error. The calls mostly wait for the object store
 // or for a sync, so several threads make them, unless the stores have no background threads.
 Status TenantStore::for_each_concurrently(size_t count, const std::function<Status(size_t)>& work) const {
-  Mutex mutex;  // Serializes taking the next number and recording the first error.
-  Status first_error;
-  size_t next = 0;
-  const auto run = [&] {
-    MutexLock lock(mutex);
-    while (first_error && next < count) {
-      const size_t index = next++;
-      lock.unlock();
-      Status status = work(index);
-      lock.lock();
-      if (first_error) first_error = std::move(status);
-    }
-  };
-  std::vector<std::thread> threads;
-  for (size_t i = 1; options_.scheduler && i < std::min(count, kAttachThreads); ++i)
-    if (auto thread = start_thread(run)) threads.push_back(std::move(*thread));
-  run();
-  for (std::thread& thread : threads) thread.join();
-  return first_error;
+  return helium::for_each_concurrently(count, options_.scheduler ? kAttachThreads : 1, work);
 }
 
 // Uploads an index of each timeline before it is used. The previous owner may still have a deletion marker (tombstone)

@@ -8,6 +8,7 @@
 #include "pageserver/layer/files/arena.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/files/version_cache.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::pageserver {
 namespace {
@@ -82,6 +83,20 @@ std::set<TenantId> Maintenance::tenants_to_visit(Clock::time_point now, bool is_
   return ids;
 }
 
+// An attach takes many round trips, so the tenants of a start do not wait for each other, or for the search for further
+// ones.
+Status Maintenance::discover_and_attach() {
+  std::vector<std::shared_ptr<Tenant>> loaded = tenants_.tenants();
+  const auto attach = [&](size_t i) {
+    (void)loaded[i]->run_pending_work();  // The tenant's next visit retries it, and logs the error.
+    return Status();
+  };
+  HELIUM_TRY(for_each_concurrently(loaded.size() + 1, Tenants::kConcurrentAttaches,
+                                   [&](size_t i) { return i < loaded.size() ? attach(i) : tenants_.discover(); }));
+  loaded = tenants_.tenants();
+  return for_each_concurrently(loaded.size(), Tenants::kConcurrentAttaches, attach);
+}
+
 void Maintenance::maintain_tenants() {
   const auto now = Clock::now();
   std::optional<layer::UnixSeconds> history_now;
@@ -95,7 +110,7 @@ void Maintenance::maintain_tenants() {
     release_free_heap_memory();
     layer::Arena::release_spare_pages();
   }
-  log_if_changed(TenantId(), tenants_.discover());
+  log_if_changed(TenantId(), std::exchange(has_begun_, true) ? tenants_.discover() : discover_and_attach());
   for (const TenantId& id : tenants_to_visit(now, history_now.has_value())) {
     const std::shared_ptr<Tenant> tenant = tenants_.find_loaded(id);
     if (!tenant) continue;

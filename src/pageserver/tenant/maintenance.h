@@ -29,6 +29,7 @@ class Maintenance {
  private:
   void maintain_timelines();
   void maintain_tenants();
+  Status discover_and_attach();
   std::set<TenantId> tenants_to_visit(Clock::time_point now, bool is_gc_round);
   Status maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
   void log_if_changed(const TenantId& tenant, const Status& status);
@@ -39,6 +40,7 @@ class Maintenance {
   Clock::time_point last_gc_ = Clock::now();
   std::map<TenantId, ErrorCode> errors_;
   std::map<TenantId, Clock::time_point> used_at_;  // Has only the recently used tenants.
+  bool has_begun_ = false;
   TenantId rotation_, gc_rotation_;
 
   Mutex mutex_;

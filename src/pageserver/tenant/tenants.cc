@@ -9,6 +9,7 @@
 #include "pageserver/layer/partial_dir.h"
 #include "pageserver/tenant/maintenance.h"
 #include "pageserver/tenant/secondaries.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::pageserver {
 namespace {
@@ -260,11 +261,13 @@ Status Tenants::discover() {
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
     return {};
   };
-  Status first_error;
-  for (const TenantId& id : ids)
-    if (Status status = add_if_owned(id); first_error) first_error = std::move(status);
-  has_discovered_ = first_error.has_value();
-  return first_error;
+  const std::vector<TenantId> listed(ids.begin(), ids.end());
+  std::vector<Status> results(listed.size());  // One tenant's error does not hide the others.
+  HELIUM_TRY(for_each_concurrently(listed.size(), kConcurrentAttaches,
+                                   [&](size_t i) { return results[i] = add_if_owned(listed[i]), Status(); }));
+  for (const Status& result : results) HELIUM_TRY(result);
+  has_discovered_ = true;
+  return {};
 }
 
 Status Tenants::add_secondary(const TenantId& id) {

@@ -27,6 +27,7 @@ class Secondaries;
 class Tenants {
  public:
   static constexpr size_t kLoadedAtStartMax = 100;
+  static constexpr size_t kConcurrentAttaches = 48;
 
   // Loads the tenants from the local disk and waits briefly for the object store. Slower work continues in the
   // background.
@@ -132,7 +133,7 @@ class Tenants {
   std::unique_ptr<Maintenance> maintenance_;
   std::atomic<bool> rebuilds_canceled_{false};
   Mutex rebuild_mutex_;  // Serializes rebuilds.
-  mutable ThreadPool attach_threads_{/*max_threads=*/32, /*max_idle_threads=*/1};
+  mutable ThreadPool attach_threads_{kConcurrentAttaches, /*max_idle_threads=*/1};
 };
 
 }  // namespace helium::pageserver

@@ -9,6 +9,7 @@
 #include "common/io/durable_file.h"
 #include "pageserver/tenant/tenants.h"
 #include "pageserver/testing/test_timeline.h"
+#include "common/object_store/memory_store.h"
 
 namespace helium::pageserver {
 namespace {
@@ -35,9 +36,10 @@ class Loading : public TestTimeline {
     tenants_.reset();
     TestTimeline::TearDown();
   }
-  void open() {
+  void open(std::shared_ptr<ObjectStore> store = nullptr) {
     tenants_.reset();
     TenantsOptions options;
+    options.object_store = std::move(store);
     options.data_dir = dir_ / "ps";
     options.timeline = TestTimeline::options();
     auto tenants = Tenants::open(options);
@@ -92,6 +94,32 @@ class Loading : public TestTimeline {
 TEST_F(Loading, AMissingIndexIsNamedAndTheLayersStay) {
   expect_missing(timeline() / "index");
   EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u);
+}
+
+TEST_F(Loading, NoTenantWaitsForTheAttachOfAnother) {
+  std::array<std::atomic<bool>, 2> has_begun{};
+  std::atomic<bool> gave_up{false};
+  const auto store = std::make_shared<MemoryStore>();
+  const auto wait_for_both = [&] {
+    for (int i = 0; !(has_begun[0] && has_begun[1]) && !gave_up; ++i) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+      if (i == 6000) gave_up = true;
+    }
+  };
+  store->before = [&](MemoryStore::Operation, std::string_view key) {
+    if (key.contains(to_string(other_)))
+      has_begun[0] = true;
+    else if (key.contains(to_string(root_id_.tenant)))
+      has_begun[1] = true;
+    else
+      return Status();
+    wait_for_both();
+    return Status();
+  };
+  open(store);
+  wait_for_both();
+  tenants_.reset();
+  EXPECT_FALSE(gave_up);
 }
 
 TEST_F(Loading, ManyTenantsAreLoadedByTheirFirstUse) {

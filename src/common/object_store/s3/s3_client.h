@@ -30,7 +30,7 @@ using Duration = std::chrono::milliseconds;
 struct Limits {
   // The size of the connection pool. Further requests wait until their deadline. Requests with large bodies use at most
   // half of the connections.
-  size_t connections = 16;
+  size_t connections = 64;
   int attempts = 6;
   // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
   Duration first_pause{50};
