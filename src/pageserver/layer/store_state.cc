@@ -16,10 +16,11 @@ Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir) {
 StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline)
     : index_path_(dir / "index"),
       clock_(options.clock),
-      layer_context_(std::make_shared<LayerContext>(LayerContext{
-          options.disk, dir / "layers", options.block_cache, options.disk_budget,
-          options.remote ? options.remote->store() : nullptr,
-          options.remote ? options.remote->layer_prefix(timeline) : "", options.extent_bytes, options.random})) {}
+      layer_context_(std::make_shared<LayerContext>(
+          LayerContext{options.disk, dir / "layers", options.block_cache, options.disk_budget,
+                       options.remote ? options.remote->store() : nullptr,
+                       options.remote ? options.remote->layer_prefix(timeline) : "", options.extent_bytes,
+                       options.random, options.remote ? options.remote->claim_prefix() : "", !options.scheduler})) {}
 
 Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
                                                      TimelineIndex index) {

@@ -1,18 +1,41 @@
 #include "pageserver/layer/files/layer_bytes.h"
 
 #include <algorithm>
+#include <map>
 #include <ctime>
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/read_tier.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::layer {
 
+namespace {
+
+constexpr size_t kExtentsPerRange = 8, kRangesAhead = 8;
+constexpr int kReadsAheadMax = 3;  // This bounds their memory, and leaves connections for other reads.
+constexpr int64_t kUnusedLayerSeconds = 24 * 3600;
+
+// Returns the most that one tenant may use if all together get `total`. What a small tenant does not use goes to the
+// others.
+uint64_t fair_share(const std::map<std::string_view, uint64_t>& used, uint64_t total) {
+  std::multiset<uint64_t> sizes;
+  for (const auto& [tenant, size] : used) sizes.insert(size);
+  for (size_t left = sizes.size(); const uint64_t size : sizes) {
+    if (size > total / left) return total / left;
+    total -= size;
+    --left;
+  }
+  return UINT64_MAX;
+}
+
+}  // namespace
+
 void DiskBudget::enforce() {
   const uint64_t limit = limit_bytes_ - std::min(limit_bytes_, secondary_bytes_.load());
-  if (used_bytes_ > limit) shrink_to(limit - limit / 10);
+  if (used_bytes_ > limit) shrink_to(limit - limit / 10, Victims::kAboveShare);
 }
 
 void DiskBudget::set_secondary_bytes(uint64_t bytes) {
@@ -22,20 +45,29 @@ void DiskBudget::set_secondary_bytes(uint64_t bytes) {
 
 void DiskBudget::evict_bytes(uint64_t bytes) {
   const uint64_t used = used_bytes_;
-  shrink_to(used - std::min(used, bytes));
+  shrink_to(used - std::min(used, bytes), Victims::kAny);
 }
 
-void DiskBudget::shrink_to(uint64_t bytes) {
+void DiskBudget::shrink_to(uint64_t bytes, Victims victims) {
   const MutexLock lock(mutex_);
   std::vector<std::pair<uint64_t, LayerBytes*>> by_use;
   for (LayerBytes* layer : layers_) {
     if (layer->local_bytes_ > 0) by_use.emplace_back(layer->last_use_, layer);
   }
   std::sort(by_use.begin(), by_use.end());
+  std::map<std::string_view, uint64_t> by_tenant;
+  const int64_t now = std::time(nullptr);
+  for (const auto& [use, layer] : by_use) {
+    if (used_bytes_ > bytes && now - layer->used_at_ > kUnusedLayerSeconds) layer->evict();
+    by_tenant[layer->layer_context_->tenant] += layer->local_bytes_;
+  }
+  const uint64_t share = fair_share(by_tenant, bytes);
   for (const auto& [use, layer] : by_use) {
     if (used_bytes_ <= bytes) return;
-    layer->evict();
+    if (uint64_t& used = by_tenant[layer->layer_context_->tenant]; used > share) used -= std::min(used, layer->evict());
   }
+  for (const auto& [use, layer] : by_use)
+    if (victims == Victims::kAny && used_bytes_ > bytes) layer->evict();
 }
 
 LayerBytes::LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::string name, uint64_t size,
@@ -87,9 +119,9 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
 
   const Extents extents = extents_of(offset, size);
   MutexLock lock(mutex_);
-  if (fetches_in_progress_.contains(extents.first)) HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
+  if (is_being_fetched(extents)) HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
   fetched_.wait(lock, [&]() REQUIRES(mutex_) {
-    return !fetches_in_progress_.contains(extents.first) || layer_context_->budget->store_is_unavailable_;
+    return !is_being_fetched(extents) || layer_context_->budget->store_is_unavailable_;
   });
   bool is_in_partial_file = !has_extent_.empty();
   for (size_t i = extents.first; i < extents.end && is_in_partial_file; ++i) is_in_partial_file = has_extent_[i];
@@ -143,22 +175,56 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   return bytes;
 }
 
+bool LayerBytes::is_being_fetched(Extents extents) const {
+  const auto found = fetches_in_progress_.lower_bound(extents.first);
+  return found != fetches_in_progress_.end() && *found < extents.end;
+}
+
+// Appends the ranges that a sequential reader needs after ranges[0]. The extents just before it show how long that
+// reader has run.
+void LayerBytes::add_read_ahead(std::vector<Extents>& ranges) const {
+  constexpr size_t kWindowMax = kExtentsPerRange * kRangesAhead;
+  const Extents needed = ranges[0];
+  size_t run = 0;
+  while (!has_extent_.empty() && run < std::min(needed.end - 1, kWindowMax) && has_extent_[needed.end - 2 - run]) ++run;
+  if (run < 2) return;
+  const size_t window = std::min<uint64_t>(
+      {run * run * 2, kWindowMax, layer_context_->budget->limit_bytes_ / 16 / layer_context_->extent_bytes});
+  for (size_t i = needed.end;
+       i < std::min(needed.end + window, has_extent_.size()) && !has_extent_[i] && !fetches_in_progress_.contains(i);
+       ++i) {
+    if ((i - needed.end) % kExtentsPerRange == 0) ranges.push_back({i, i});
+    ++ranges.back().end;
+  }
+}
+
 // Downloads the extents that contain the byte range from the object store and tries to save them on the local disk.
-// `lock` is released when this function returns.
+// It may release `lock`.
 Result<Bytes> LayerBytes::fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) {
-  const Extents extents = extents_of(offset, size);
-  const uint64_t begin = extents.first * layer_context_->extent_bytes;
-  fetches_in_progress_.insert(extents.first);
+  HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
+  const LayerContext& context = *layer_context_;
+  DiskBudget& budget = *context.budget;
+  std::vector<Extents> ranges{extents_of(offset, size)};
+  if (size > 0 && !budget.store_is_unavailable_ && budget.reads_ahead_ < kReadsAheadMax) add_read_ahead(ranges);
+  budget.reads_ahead_ += ranges.size() > 1;
+  for (size_t i = ranges.front().first; i < ranges.back().end; ++i) fetches_in_progress_.insert(i);
   lock.unlock();
-  Result<Bytes> bytes = fetch(begin, std::min(extents.end * layer_context_->extent_bytes, size_) - begin);
-  lock.lock();
-  if (bytes && !is_complete_ && !save_extents_locked(extents, *bytes)) remove_local_copy_locked();
-  fetches_in_progress_.erase(extents.first);
-  fetched_.notify_all();
-  lock.unlock();
-  if (!bytes) return bytes;
-  layer_context_->budget->enforce();
-  const ByteView requested = ByteView(*bytes).subspan(offset - begin, size);
+  Result<Bytes> needed;
+  (void)for_each_concurrently(ranges.size(), context.is_single_threaded ? 1 : ranges.size(), [&](size_t number) {
+    const Extents range = ranges[number];
+    const uint64_t begin = range.first * context.extent_bytes;
+    Result<Bytes> bytes = fetch(begin, std::min(range.end * context.extent_bytes, size_) - begin);
+    const MutexLock own_lock(mutex_);
+    if (bytes && !is_complete_ && !save_extents_locked(range, *bytes)) remove_local_copy_locked();
+    for (size_t i = range.first; i < range.end; ++i) fetches_in_progress_.erase(fetches_in_progress_.find(i));
+    fetched_.notify_all();
+    if (number == 0) needed = std::move(bytes);
+    return Status();  // A later read repeats a range that has failed.
+  });
+  budget.reads_ahead_ -= ranges.size() > 1;
+  budget.enforce();
+  if (!needed) return needed;
+  const ByteView requested = ByteView(*needed).subspan(offset % context.extent_bytes, size);
   return Bytes(requested.begin(), requested.end());
 }
 
@@ -221,11 +287,13 @@ void LayerBytes::remove_local_copy_locked() {
   layer_context_->budget->used_bytes_ -= local_bytes_.exchange(0);
 }
 
-void LayerBytes::evict() {
+uint64_t LayerBytes::evict() {
   const MutexLock lock(mutex_);
-  if (local_bytes_ == 0 || (is_complete_ && !is_uploaded_)) return;
+  const uint64_t bytes = local_bytes_;
+  if (bytes == 0 || (is_complete_ && !is_uploaded_)) return 0;
   remove_local_copy_locked();
   ++layer_context_->budget->evictions_;
+  return bytes;
 }
 
 // The hard link is attempted before is_uploaded_ is checked. If the link fails because the file was just evicted,

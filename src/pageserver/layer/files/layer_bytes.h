@@ -5,9 +5,9 @@
 //   remote   the local disk has nothing
 //
 // Data is evicted from the disk only if it is known to be in the object store. Partial files are not reused after a
-// restart. A read succeeds even if the disk has no space for the fetched extent.
-// All functions are safe from any thread. A thread that needs an extent that is being fetched waits for it. Other
-// threads continue.
+// restart. A read succeeds even if the disk has no space for the fetched extent. A read that continues after downloaded
+// extents also fetches those that follow, with several requests at once. All functions are safe from any thread. A
+// thread that needs an extent that is being fetched waits for it. Other threads continue.
 
 #pragma once
 
@@ -27,9 +27,10 @@ namespace helium::layer {
 class BlockCache;
 class LayerBytes;
 
-// Tracks and limits the local disk space that the layers of a process use. Over the limit, the least recently used
-// layers are evicted, provided that the object store has them. Layers that are not uploaded yet can exceed the limit.
-// Safe from any thread.
+// Tracks and limits the local disk space that the layers of a process use. Over the limit, layers are evicted,
+// provided that the object store has them: first those that were not used for a day, and then the least recently used
+// ones of the tenants that have more than their share. Layers that are not uploaded yet can exceed the limit. Safe from
+// any thread.
 class DiskBudget {
  public:
   explicit DiskBudget(uint64_t limit_bytes = UINT64_MAX) : limit_bytes_(limit_bytes) {}
@@ -47,10 +48,12 @@ class DiskBudget {
 
  private:
   friend class LayerBytes;
-  void shrink_to(uint64_t bytes);
+  enum class Victims { kAboveShare, kAny };
+  void shrink_to(uint64_t bytes, Victims victims);
 
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0}, secondary_bytes_{0};
+  std::atomic<int> reads_ahead_{0};                // the number of threads that are reading ahead
   std::atomic<bool> store_is_unavailable_{false};  // the last fetch found the object store unavailable
   Mutex probe_mutex_;                              // Serializes fetches while the object store is unavailable.
   Mutex mutex_;                                    // lock it before the mutex of a layer
@@ -67,6 +70,8 @@ struct LayerContext {
   std::string key_prefix;              // prefix of the layers' object keys
   uint64_t extent_bytes = 256 << 10;
   std::function<uint64_t()> random;  // generates the ids of new layers
+  std::string tenant{};              // any text that is equal for the timelines of one tenant
+  bool is_single_threaded = true;    // if set, transfers take turns, so that a simulation is deterministic
 };
 
 class LayerBytes {
@@ -105,8 +110,8 @@ class LayerBytes {
   bool is_uploaded() const { return is_uploaded_; }
   void mark_uploaded() { is_uploaded_ = true; }
   // Removes the local copy. If the local file is complete and mark_uploaded() has not been called, it does nothing,
-  // because that may be the only copy.
-  void evict();
+  // because that may be the only copy. Returns the bytes that it has freed.
+  uint64_t evict();
   void retire() { is_retired_ = true; }  // Marks the file as referenced by no index, so that the destructor removes it.
 
  private:
@@ -117,6 +122,8 @@ class LayerBytes {
 
   std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
+  bool is_being_fetched(Extents extents) const REQUIRES(mutex_);
+  void add_read_ahead(std::vector<Extents>& ranges) const REQUIRES(mutex_);
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
   // Clang's thread-safety analysis is off because it cannot follow a lock that is passed by reference.
   Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_)
@@ -137,8 +144,8 @@ class LayerBytes {
   bool is_complete_ GUARDED_BY(mutex_);
   uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;    // changes whenever the local file is removed or renamed
   std::vector<bool> has_extent_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
-  // The number of the first extent of each download that is in progress.
-  std::set<size_t> fetches_in_progress_ GUARDED_BY(mutex_);
+  // The numbers of the extents that are being downloaded.
+  std::multiset<size_t> fetches_in_progress_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::layer

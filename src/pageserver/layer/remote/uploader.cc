@@ -4,11 +4,13 @@
 
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/remote/fsck.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::layer {
 namespace {
 constexpr size_t kRetainedIndexes = 3;
-}
+constexpr size_t kLayersPerBatch = 4;  // They are uploaded at once.
+}  // namespace
 
 void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not_before) {
   const MutexLock lock(mutex_);
@@ -40,25 +42,35 @@ bool Uploader::has_work() const {
          (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
 }
 
-// Checks our ownership claim in the object store before and after each upload. This also detects a wrong location, such
+// Checks our ownership claim in the object store before and after each batch. This also detects a wrong location, such
 // as an empty mount point, because the claim object is missing there.
 // A layer that cannot be read from the disk blocks the upload of the index, but not that of the other layers.
 Status Uploader::upload_layers(const LayerMap& map) {
   HELIUM_TRY(options_.remote->confirm_ownership());
-  Status result;
+  std::vector<const LayerFile*> missing;
   for (const LayerDesc& layer : map.index.layout.layers()) {
     const std::shared_ptr<const LayerFile>& file = map.files.at(layer.identity());
     layers_[file->bytes().name()] = {file, map.index.version.sequence};
-    if (file->bytes().is_uploaded()) continue;
-    if (Status put = file->bytes().upload(canceled_); !put) {
-      if (put.error().code != ErrorCode::kCorrupt) return put;
-      result = std::move(put);
-      continue;
+    if (!file->bytes().is_uploaded()) missing.push_back(file.get());
+  }
+  Status result;
+  for (size_t first = 0; first < missing.size(); first += kLayersPerBatch) {
+    std::vector<Status> puts(std::min(kLayersPerBatch, missing.size() - first));
+    (void)for_each_concurrently(puts.size(), options_.scheduler ? puts.size() : 1, [&](size_t i) {
+      puts[i] = missing[first + i]->bytes().upload(canceled_);
+      return Status();
+    });
+    if (std::ranges::any_of(puts, &Status::has_value)) HELIUM_TRY(options_.remote->confirm_ownership());
+    for (size_t i = 0; i < puts.size(); ++i) {
+      if (!puts[i]) continue;
+      missing[first + i]->bytes().mark_uploaded();
+      options_.counters->uploaded_bytes += missing[first + i]->desc().file_size;
     }
-    HELIUM_TRY(options_.remote->confirm_ownership());
-    file->bytes().mark_uploaded();
-    options_.counters->uploaded_bytes += layer.file_size;
     options_.disk_budget->enforce();
+    for (const Status& put : puts) {
+      if (!put && put.error().code != ErrorCode::kCorrupt) return put;
+      if (!put) result = put;
+    }
   }
   return result;
 }
