@@ -163,9 +163,13 @@ def test_the_script_of_a_diff_finds_the_operators_of_extensions_on_a_branch(api)
 
 
 @pytest.mark.long
-def test_a_script_without_rows_does_what_the_migration_did(production):
+def test_a_script_without_rows_does_what_the_migration_did_or_fails(production):
     production.both("CREATE TYPE s AS ENUM ('active'); CREATE TABLE t (s s); INSERT INTO t VALUES ('active')")
     child = production.branch.child(name="dev")
-    child.sql("ALTER TYPE s RENAME VALUE 'active' TO 'legacy'; ALTER TYPE s ADD VALUE 'active'; ALTER TABLE t ADD id serial")
-    production.sql(child.api.cluster.helium("diff", "dev", "--schema-only", "--sql", "--project", child.project_id))
+    child.sql("ALTER TYPE s RENAME VALUE 'active' TO 'legacy'; ALTER TABLE t ADD id serial")
+    command = ("diff", "dev", "--schema-only", "--sql", "--project", child.project_id)
+    script = child.api.cluster.helium(*command)
+    child.sql("ALTER TYPE s ADD VALUE 'active'")
+    assert "script is incomplete" in production.tool("psql", "-X", text=child.api.cluster.helium(*command)).stderr
+    production.sql(script)
     assert production.sql("TABLE t") == "legacy|1"

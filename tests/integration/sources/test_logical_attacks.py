@@ -139,11 +139,9 @@ def test_the_trigger_of_a_partition_does_not_fire_again(own_api, service):
     service.sql("CREATE TABLE p1 PARTITION OF p DEFAULT")
     copy.catch_up()
     service.sql("INSERT INTO p VALUES (1, 0)")
-    if service.version == 14:  # Only a superuser can disable it there.
-        copy.main.wait_for(lambda status: "system trigger" in status["error"], "the refusal")
-        assert copy.sql("TABLE p") == []
-    else:
-        copy.check()
+    copy.catch_up()
+    assert copy.sql("TABLE p") == [(1, 1)]
+    assert copy.sql("SELECT DISTINCT tgenabled::text FROM pg_trigger") == [("A",)]
 
 
 def test_a_cutover_names_the_definitions_that_are_not_copied(api, service, follow):
@@ -154,7 +152,8 @@ def test_a_cutover_names_the_definitions_that_are_not_copied(api, service, follo
     assert all(each in refusal for each in ("public.ticket", "trigger bump on public.p1", "index public.part")), refusal
 
 
-def test_a_move_to_another_database_or_server_leaves_nothing_behind(api, service, temp_dir):
+def test_a_move_to_another_database_or_server_leaves_nothing_behind(own_api, service, temp_dir):
+    api = own_api
     main = Followed.add(api, service.url, accepted_risks=["dropped_key"])
     service.admin.sql("CREATE DATABASE other OWNER app")
     url = service.url.replace("/shop", "/other")
@@ -162,7 +161,7 @@ def test_a_move_to_another_database_or_server_leaves_nothing_behind(api, service
     main.command("resume", "--url", url, "--copy")
     main.catch_up(service)
     wait_until(lambda: service.sql("SELECT database FROM pg_replication_slots UNION SELECT pubname FROM pg_publication") == [("other",)], 60)
-    with Service(temp_dir / "second", service.server.pg_port + 1) as second:
+    with Service(temp_dir / "second", service.server.pg_port + 1, 16) as second:
         second.admin.sql("CREATE DATABASE other OWNER app")
         main.command("resume", "--url", second.url.replace("/shop", "/other"), "--copy")
         wait_until(lambda: service.sql("TABLE pg_replication_slots") == [], 60)

@@ -37,6 +37,7 @@ TEST(Source, NoFollowerRunsAfterACutoverARemovalOrAPause) {
 TEST(Source, LagAndErrorsBecomeFindingsAfterAWhile) {
   Observation seen{.report = {.complete_until = 1000}, .since = 0, .following_at = 1000};
   EXPECT_TRUE(describe_source({}, seen, false, 5000).alerts.empty());
+  EXPECT_EQ(describe_source({}, seen, true, 5000).state, "copying");
   EXPECT_EQ(describe_source({}, seen, false, 20'000).alerts.at(0).kind, "source_stopped");
   seen.following_at = 70'000;
   EXPECT_EQ(describe_source({}, seen, false, 70'000).alerts.at(0).kind, "source_lags");

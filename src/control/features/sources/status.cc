@@ -38,7 +38,7 @@ SourceStatus describe_source(const Source& source, const Observation& seen, bool
     status.error.clear();
     alert("source_notice",
           "it is paused, and its slot holds WAL. Run 'helium source resume' or 'helium source remove'.");
-  } else if (source.order.needs_copy && has_open_operation) {
+  } else if (has_open_operation) {  // Until its last step, the branch still has the old data.
     status.state = "copying";
   } else if (source.order.needs_copy) {
     status.state = "needs_copy";
