@@ -26,6 +26,7 @@ struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 // Thresholds for compaction jobs. Flushes write "level 0" files, and compaction moves their data into key partitions,
 // each of which has delta and image layers. When no compaction is pending, a read searches at most level0_files - 1 +
 // max_deltas + 1 files of a timeline. While compaction lags, it searches at most level0_files_max + 2 * max_deltas + 1.
+// A large timeline may have further deltas (allowed_deltas() in compaction/compaction_picker.h).
 struct CompactionLimits {
   size_t level0_files = 4;      // level 0 is compacted into the partitions when it has this many files
   size_t level0_files_max = 9;  // flushes wait while level 0 has this many files

@@ -11,7 +11,11 @@ constexpr size_t kJobInputsMax = 32;
 class CompactionPicker {
  public:
   explicit CompactionPicker(const PickerInput& input)
-      : input_(input), index_(input.index), limits_(input.limits), partitions_(index_.layout.partitions) {}
+      : input_(input),
+        index_(input.index),
+        limits_(input.limits),
+        partitions_(index_.layout.partitions),
+        allowed_deltas_(allowed_deltas(index_.layout, limits_)) {}
 
   std::optional<JobSpec> drop() const {
     if (input_.failed_jobs.drops) return std::nullopt;
@@ -35,10 +39,14 @@ class CompactionPicker {
         index_.compacted_lsn() >= std::max(index_.retention.cutoff_lsn, input_.compact_upto_lsn)) {
       return std::nullopt;
     }
-    const auto is_full = [&](const KeyPartition& partition) {
-      return partition.top_deltas() >= 2 * limits_.max_deltas && !has_failed_job(partition);
-    };
-    if (std::ranges::any_of(partitions_, is_full)) return std::nullopt;
+    if (std::ranges::any_of(partitions_,
+                            [&](const KeyPartition& each) { return is_full(each) && !is_skipped(each); })) {
+      // Ingest waits for these partitions, so the work in all others can wait.
+      CompactionPicker urgent = *this;
+      urgent.only_full_partitions_ = true;
+      const std::optional<JobSpec> job = urgent.image();
+      return job ? job : urgent.merge();
+    }
     size_t count = 1;
     while (count < std::min(files.size(), kJobInputsMax) && weight_of(files.first(count)) < limits_.job_bytes) ++count;
     return JobSpec{JobSpec::Kind::kLevel0, {}, count};
@@ -47,7 +55,7 @@ class CompactionPicker {
   std::optional<JobSpec> image() const {
     if (index_.compacted_lsn() < index_.retention.cutoff_lsn) return std::nullopt;
     for (size_t c = 0; c < partitions_.size(); ++c) {
-      if (!has_failed_job(partitions_[c]) && needs_image(partitions_[c]))
+      if (!is_skipped(partitions_[c]) && needs_image(partitions_[c]))
         return JobSpec{JobSpec::Kind::kImage, {{c, 0, 0}}};
     }
     return std::nullopt;
@@ -55,12 +63,15 @@ class CompactionPicker {
 
   // Picks a job for key partitions with too many deltas above their newest image. It merges the newest deltas, and
   // includes the next older delta as long as the selected ones together are at least half its size. This way a version
-  // is rewritten only a few times.
+  // is rewritten only a few times. A large timeline prefers similar_deltas().
   std::optional<JobSpec> merge() const {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       if (partition.top_deltas() <= limits_.max_deltas) return {};
       const size_t lowest = partition.top_deltas_begin();
-      size_t begin = lowest + limits_.max_deltas - 1;
+      if (const Span similar = is_large() ? similar_deltas(partition) : Span(); similar.begin != similar.end)
+        return similar;
+      if (partition.top_deltas() <= allowed_deltas_) return {};
+      size_t begin = lowest + allowed_deltas_ - 1;
       while (begin > lowest &&
              2 * weight_of(std::span(partition.stack).subspan(begin)) >= partition.stack[begin - 1].weight)
         --begin;
@@ -108,8 +119,37 @@ class CompactionPicker {
     size_t begin = 0, end = 0;
   };
 
-  bool has_failed_job(const KeyPartition& partition) const {
-    return input_.failed_jobs.partitions.contains(partition.keys.start);
+  bool is_large() const { return allowed_deltas_ > limits_.max_deltas; }
+  bool is_full(const KeyPartition& partition) const {
+    const size_t variation = is_large() ? (partition.keys.start.hash() >> 32) % limits_.max_deltas : 0;
+    return partition.top_deltas() >= allowed_deltas_ + limits_.max_deltas - variation;
+  }
+  bool is_skipped(const KeyPartition& partition) const {
+    return input_.failed_jobs.partitions.contains(partition.keys.start) ||
+           (only_full_partitions_ && !is_full(partition));
+  }
+
+  // Changes a threshold by up to a quarter. Under uniform writes, all partitions would otherwise become due at once.
+  uint64_t varied(uint64_t weight, uint64_t seed) const {
+    const double fraction = static_cast<double>(seed * 0x9E3779B97F4A7C15 >> 48) / 65536;  // Fibonacci hashing
+    return is_large() ? static_cast<uint64_t>(static_cast<double>(weight) * (0.75 + fraction / 2)) : weight;
+  }
+
+  // Returns the longest run of the newest deltas that weighs about four times as much as its largest. Each merge of a
+  // version then multiplies the size of its delta, so the number of merges grows with the logarithm of the timeline's
+  // size.
+  Span similar_deltas(const KeyPartition& partition) const {
+    Span found;
+    const uint64_t seed = partition.keys.start.hash() | 1;
+    uint64_t sum = 0, largest = 1;
+    for (size_t end = partition.stack.size(), begin = end, lowest = partition.top_deltas_begin();
+         begin > lowest && end - begin < kJobInputsMax;) {
+      sum += partition.stack[--begin].weight;
+      largest = std::max(largest, partition.stack[begin].weight);
+      if (sum << 10 >= largest * varied(4 << 10, seed * partition.stack[begin].covers.last_lsn().bytes()))
+        found = {begin, end};
+    }
+    return found;
   }
 
   // Builds one merge job from the layout entries that `due` selects in each key partition, until there is enough data
@@ -119,7 +159,7 @@ class CompactionPicker {
     JobSpec job{JobSpec::Kind::kMerge};
     uint64_t weight = 0;
     for (size_t c = 0; c < partitions_.size() && weight < limits_.partition_bytes; ++c) {
-      const Span span = has_failed_job(partitions_[c]) ? Span() : due(partitions_[c]);
+      const Span span = is_skipped(partitions_[c]) ? Span() : due(partitions_[c]);
       if (span.begin == span.end) continue;
       const LayerRange& next = partitions_[c].stack[span.begin].covers;
       const LayerRange& first = job.parts.empty() ? next : entries_of(index_.layout, job.parts[0])[0].covers;
@@ -148,7 +188,8 @@ class CompactionPicker {
     const bool holds_blocks = partition.keys.start.is_block();
     const uint64_t new_image = holds_blocks ? live->count(partition.keys) * kPageBytes : old_image;
     return (holds_blocks && new_image == 0) ||
-           current_weight >= new_image + std::max(new_image, limits_.min_gain_bytes);
+           current_weight >=
+               new_image + std::max(varied(new_image, partition.keys.start.hash()), limits_.min_gain_bytes);
   }
 
   // Returns true if a branch should get its own image layers, so that its reads need not search its ancestors. Creating
@@ -163,6 +204,8 @@ class CompactionPicker {
   const TimelineIndex& index_;
   const CompactionLimits& limits_;
   const std::vector<KeyPartition>& partitions_;
+  const size_t allowed_deltas_;
+  bool only_full_partitions_ = false;
 };
 
 }  // namespace
@@ -190,6 +233,19 @@ uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Ret
        (lsn = retention.next_retained(partition.keys, lsn)) < shadowed_from; lsn = lsn + 1)
     ++points;
   return points;
+}
+
+size_t allowed_deltas(const Layout& layout, const CompactionLimits& limits) {
+  constexpr size_t kAllowedDeltasMax = 22;
+  uint64_t weight = 0;  // It estimates the live data, and changes little when an image replaces deltas.
+  for (const KeyPartition& partition : layout.partitions) {
+    const size_t deltas = partition.top_deltas_begin();
+    weight += std::max(deltas > 0 ? partition.stack[deltas - 1].weight : 0,
+                       weight_of(std::span(partition.stack).subspan(deltas)));
+  }
+  size_t allowed = limits.max_deltas;
+  for (uint64_t jobs = weight / limits.job_bytes; jobs >= 64 && allowed < kAllowedDeltasMax; jobs /= 4) allowed += 3;
+  return allowed;
 }
 
 std::optional<JobSpec> pick_compaction(const PickerInput& input) {

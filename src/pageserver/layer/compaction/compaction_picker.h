@@ -57,6 +57,10 @@ struct PickerInput {
   Lsn image_upto_lsn;
 };
 
+// Returns how many deltas a partition may have above its image. That is limits.max_deltas until the timeline has as
+// much data as 64 level 0 jobs, and then three more for each factor of four.
+size_t allowed_deltas(const Layout& layout, const CompactionLimits& limits);
+
 // Returns the most urgent job that is due, or nullopt if there is none.
 std::optional<JobSpec> pick_compaction(const PickerInput& input);
 

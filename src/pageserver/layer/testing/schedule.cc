@@ -54,7 +54,7 @@ class World {
     options_.limits = {.level0_files = 1 + simulation_.below(3),
                        .max_deltas = 1 + simulation_.below(3),
                        .partition_bytes = uint64_t{12'000} << simulation_.below(4),
-                       .job_bytes = 60'000,
+                       .job_bytes = schedule.seed % 4 == 0 ? 500u : 60'000u,  // With 500, timelines count as large.
                        .min_gain_bytes = 100,
                        .max_chain_records = 3 + uint32_t(simulation_.below(9)),
                        .deep_ancestors = 1 + simulation_.below(3),
@@ -386,7 +386,7 @@ class World {
     require_ok(store.remote().upload());
     const Layout layout = store.index()->layout;
     const auto is_deep = [&](const KeyPartition& partition) {
-      return partition.top_deltas() > options_.limits.max_deltas;
+      return partition.top_deltas() > allowed_deltas(layout, options_.limits);
     };
     if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.partitions, is_deep))
       report_violation("too many files for a read");
