@@ -23,6 +23,8 @@ constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
 Mutex source_times_mutex;
 std::map<TimelineId, state::UnixMillis> source_times GUARDED_BY(source_times_mutex);
+// A request that has waited for the follower has an older record of the timeline.
+std::map<TimelineId, std::vector<uint64_t>> last_lag_periods GUARDED_BY(source_times_mutex);
 
 // A follower that keeps up reports the present time within a few seconds.
 bool wait_for_source_time(const TimelineId& timeline, Timestamp time) {
@@ -42,9 +44,11 @@ Result<Lsn> query_lsn_at(const state::ClusterConfig& config, const TenantTimelin
 }
 
 Status check_was_not_behind(const state::TimelineConfig& timeline, Timestamp time) {
-  for (size_t i = 0; i + 1 < timeline.lag_periods.size(); i += 2) {
-    const Timestamp start{std::chrono::milliseconds(timeline.lag_periods[i])},
-        end{std::chrono::milliseconds(timeline.lag_periods[i + 1])};
+  std::vector<uint64_t> periods = timeline.lag_periods;
+  if (const MutexLock lock(source_times_mutex); last_lag_periods.contains(timeline.id))
+    std::ranges::copy(last_lag_periods.at(timeline.id), std::back_inserter(periods));
+  for (size_t i = 0; i + 1 < periods.size(); i += 2) {
+    const Timestamp start{std::chrono::milliseconds(periods[i])}, end{std::chrono::milliseconds(periods[i + 1])};
     if (start < time && time <= end)
       return fail(
           kInvalidRequest,
@@ -62,8 +66,9 @@ Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, c
     return fail(ErrorCode::kInvalid, fmt::format("time {} is in the future", format_timestamp(time)),
                 "Check the time zone.");
   }
-  HELIUM_TRY(check_was_not_behind(timeline, time));
+
   const bool is_complete = !timeline.branch.has_source || wait_for_source_time(timeline.id, time);
+  HELIUM_TRY(check_was_not_behind(timeline, time));
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
   const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
   HELIUM_ASSIGN(const Lsn last_commit, is_complete ? Lsn::max() : query_lsn_at(config, {tenant, timeline.id}, now));
@@ -105,8 +110,10 @@ state::UnixMillis source_time(const TimelineId& timeline) {
   return source_times[timeline];
 }
 
-void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until) {
+void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until,
+                      std::vector<uint64_t> last_lag_period) {
   const MutexLock lock(source_times_mutex);
+  if (!last_lag_period.empty()) last_lag_periods[timeline] = std::move(last_lag_period);
   source_times[timeline] = std::max(source_times[timeline], std::min(complete_until, state::unix_millis()));
 }
 

@@ -18,9 +18,10 @@ struct LagRecord {
   LagRecord after_commit(int64_t now, int64_t source_time) const {
     LagRecord next{std::max(complete_until, source_time), start, end};
     if (now - complete_until <= kLimit || now <= end) return next;
-    if (complete_until >= end) next.start = complete_until;
+    const bool goes_on = complete_until + kLimit <= end;
+    if (!goes_on) next.start = complete_until + kLimit;
     // A period that goes on grows in steps, because the control plane stores each change.
-    next.end = now + (complete_until < end ? 10'000 : 0);
+    next.end = now + (goes_on ? 10'000 : 0);
     return next;
   }
 };

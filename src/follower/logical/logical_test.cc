@@ -22,7 +22,8 @@ TEST(LagRecord, EachTimeIsInAPeriodOrHasRecentRows) {
     const int64_t previous = std::exchange(now, now + 1 + random() % 50'000);
     const LagRecord old = std::exchange(record, record.after_commit(now, now - random() % 70'000));
     if (now - old.complete_until > LagRecord::kLimit) {
-      ASSERT_TRUE(record.start <= previous && record.end >= now) << step;
+      ASSERT_TRUE(record.start <= std::max(previous, old.complete_until + LagRecord::kLimit) && record.end >= now)
+          << step;
     } else {
       ASSERT_TRUE(record.start == old.start && record.end == old.end) << step;
       ++short_lags;

@@ -215,7 +215,13 @@ class Sync {
       if (entry->treatment != Treatment::kCompare && !options_.verifies && !was_miscomputed) return {};
       HELIUM_ASSIGN(const bool is_equal, snapshot_.equals_target(table));
       if (is_equal) return {};
-      if (entry->treatment != Treatment::kCompare && !was_miscomputed) repaired_.push_back(table.name);
+      if (was_miscomputed) {  // Another copy helps only if the other columns differ.
+        Table plain = table;
+        plain.generated_columns.clear();
+        HELIUM_ASSIGN(const bool has_same_input, snapshot_.equals_target(plain));
+        if (has_same_input) return state_.add_miscomputed(table.oid), Status();
+      }
+      if (entry->treatment != Treatment::kCompare) repaired_.push_back(table.name);
       HELIUM_TRY(remove_all_rows(table));
     }
     log::info("copying a table", {{"table", table.name}});
@@ -224,7 +230,7 @@ class Sync {
     if (table.generated_columns.empty()) return {};
     // PostgreSQL accepts no value for such a column, and the source may have the results of an older function.
     HELIUM_ASSIGN(const bool is_equal, snapshot_.equals_target(table));
-    if (!is_equal) state_.miscomputed += "(" + std::to_string(table.oid) + ")";
+    if (!is_equal) state_.add_miscomputed(table.oid);
     return {};
   }
 

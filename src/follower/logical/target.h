@@ -25,6 +25,7 @@ struct TargetState {
   std::string miscomputed{};
   LagRecord lag{};
 
+  void add_miscomputed(uint32_t oid) { miscomputed += "(" + std::to_string(oid) + ")"; }
   bool is_miscomputed(uint32_t oid) const { return miscomputed.contains("(" + std::to_string(oid) + ")"); }
 };
 

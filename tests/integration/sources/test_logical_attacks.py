@@ -155,6 +155,11 @@ def test_a_cutover_names_the_definitions_that_are_not_copied(api, service, follo
 def test_a_move_to_another_database_or_server_leaves_nothing_behind(own_api, service, temp_dir):
     api = own_api
     main = Followed.add(api, service.url, accepted_risks=["dropped_key"])
+    service.sql(ACCOUNTS)
+    main.command("resume", "--url", service.url.replace("127.0.0.1", "localhost"))
+    service.sql("DELETE FROM account WHERE id = 1")
+    Target(service, main).check()
+    wait_until(lambda: service.sql("SELECT slot_name FROM pg_replication_slots UNION SELECT pubname FROM pg_publication") == [(main.status()["slot"],)], 60)
     service.admin.sql("CREATE DATABASE other OWNER app")
     url = service.url.replace("/shop", "/other")
     assert "new copy" in str(api.send("PATCH", main.project + "/source", {"source": {"url": url}}))

@@ -141,15 +141,18 @@ bool has_other_database(const wire::SourceCheck& one, const wire::SourceCheck& o
 }
 
 // The slot on the previous server becomes a removed source of its own, so that it is dropped or reported.
-void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& source) {
-  const wire::SourceOptions options = or_throw(sources::full_order(call.cluster, previous)).options;
-  previous.tenant = random_id<TenantId>();
+void stage_move_of_slot(Call& call, sources::Source previous, sources::Source& source,
+                        const wire::SourceOptions& new_options) {
+  std::vector<wire::SourceOptions> servers{or_throw(sources::full_order(call.cluster, previous)).options};
+  if (source.is_logical())
+    servers.push_back(new_options);  // A replica or an upgraded server has inherited the publication.
   previous.is_removed = true;
-  or_throw(sources::set_options(call.cluster, previous, options));
-  sources::stage_source(call.cluster, previous);
-  // An upgraded server has inherited the publication, which must stay in use.
-  if (!source.is_logical() || has_other_database(source.check, previous.check))
-    source.order.slot = "helium_" + to_string(previous.tenant).substr(0, 16);
+  for (const wire::SourceOptions& options : servers) {
+    previous.tenant = random_id<TenantId>();
+    or_throw(sources::set_options(call.cluster, previous, options));
+    sources::stage_source(call.cluster, previous);
+  }
+  source.order.slot = "helium_" + to_string(previous.tenant).substr(0, 16);
 }
 
 void add_source(Call& call) {
@@ -211,12 +214,12 @@ void update_source(Call& call) {
     source.next_copy_at = 0;
     source.stop_reason = "a user has asked for it";
   }
+  const bool moves = has_other_database(source.check, previous.check) || source.check.hosts != previous.check.hosts;
+  // A running follower would create the old slot again.
+  if (moves) or_throw(sources::remove_source_endpoints(call.cluster, source.tenant));
   call.submit([&](control::Operation&, state::Instant) {
-    const bool moves = has_other_database(source.check, previous.check) ||
-                       (source.check.hosts != previous.check.hosts &&
-                        (!source.is_logical() || source.check.system_id != previous.check.system_id));
     if (moves || input["copy"].flag()) check_source_share(call, source.org_id);
-    if (moves) stage_move_of_slot(call, previous, source);
+    if (moves) stage_move_of_slot(call, previous, source, order.options);
     or_throw(sources::set_options(call.cluster, source, order.options));
     sources::stage_source(call.cluster, source);
     if (!source.order.needs_copy)

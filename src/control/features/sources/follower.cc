@@ -159,7 +159,7 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
       return stage_catalog_of_source(cluster, source, timeline);
     }));
   }
-  if (!report.is_standby) clients::note_source_time(timeline, report.complete_until);
+  if (!report.is_standby) clients::note_source_time(timeline, report.complete_until, with_lag_period({}, report));
   observe_source(source.tenant, [&](Observation& seen) {
     const int64_t complete_until = report.complete_until != 0 ? report.complete_until : seen.report.complete_until;
     seen.report = report;

@@ -79,11 +79,7 @@ std::vector<uint64_t> with_lag_period(std::vector<uint64_t> periods, const wire:
     periods.back() = std::max(periods.back(), end);
   else
     periods.insert(periods.end(), {start, end});
-  if (periods.size() <= 2 * kPeriodsMax) return periods;
-  size_t nearest = 1;
-  for (size_t i = 3; i + 1 < periods.size(); i += 2)
-    if (periods[i + 1] - periods[i] < periods[nearest + 1] - periods[nearest]) nearest = i;
-  periods.erase(periods.begin() + nearest, periods.begin() + nearest + 2);
+  if (periods.size() > 2 * kPeriodsMax) periods.erase(periods.begin() + 1, periods.begin() + 3);
   return periods;
 }
 
