@@ -152,7 +152,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   return fetched;
 }
 
-Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
+Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size, Need need) const {
   HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
   // While the object store is unresponsive, only one thread at a time waits for it. The others fail at once and stay
   // free for local reads.
@@ -162,7 +162,7 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
     return fail(ErrorCode::kUnavailable, "object store " + layer_context_->store->describe() + " is not responding");
   Bytes bytes(size);
   Status status = layer_context_->store->get_range(layer_context_->key_prefix + name_, offset, bytes);
-  budget.store_is_unavailable_ = !status && status.error().code == ErrorCode::kUnavailable;
+  if (need == Need::kNow) budget.store_is_unavailable_ = !status && status.error().code == ErrorCode::kUnavailable;
   if (!status) {
     const ErrorCode code = status.error().code;
     if (code == ErrorCode::kNotFound)
@@ -213,7 +213,8 @@ Result<Bytes> LayerBytes::fetch_and_save(uint64_t offset, size_t size, MutexLock
   (void)for_each_concurrently(ranges.size(), context.is_single_threaded ? 1 : ranges.size(), [&](size_t number) {
     const Extents range = ranges[number];
     const uint64_t begin = range.first * context.extent_bytes;
-    Result<Bytes> bytes = fetch(begin, std::min(range.end * context.extent_bytes, size_) - begin);
+    Result<Bytes> bytes = fetch(begin, std::min(range.end * context.extent_bytes, size_) - begin,
+                                number == 0 ? Need::kNow : Need::kAhead);
     const MutexLock own_lock(mutex_);
     if (bytes && !is_complete_ && !save_extents_locked(range, *bytes)) remove_local_copy_locked();
     for (size_t i = range.first; i < range.end; ++i) fetches_in_progress_.erase(fetches_in_progress_.find(i));

@@ -124,7 +124,8 @@ class LayerBytes {
   Extents extents_of(uint64_t offset, size_t size) const;
   bool is_being_fetched(Extents extents) const REQUIRES(mutex_);
   void add_read_ahead(std::vector<Extents>& ranges) const REQUIRES(mutex_);
-  Result<Bytes> fetch(uint64_t offset, size_t size) const;
+  enum class Need { kNow, kAhead };
+  Result<Bytes> fetch(uint64_t offset, size_t size, Need need = Need::kNow) const;
   // Clang's thread-safety analysis is off because it cannot follow a lock that is passed by reference.
   Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_)
   NO_THREAD_SAFETY_ANALYSIS;
