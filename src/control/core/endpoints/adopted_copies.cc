@@ -84,9 +84,14 @@ Result<state::TimelineConfig> finish_adoption(state::Cluster& cluster, const Ten
     if (!find_endpoint(cluster, primary.name)) HELIUM_TRY(store_endpoint(cluster, primary, cluster.identity()));
   }
   HELIUM_TRY(wake_endpoint(cluster, primary.name));
-  HELIUM_TRY(remove_endpoints(cluster, {primary}));
-  const state::TimelineConfig* copy = cluster.config.find_timeline(id);
+  HELIUM_TRY(cluster.refresh());
+  const state::TimelineConfig* copy = std::as_const(cluster.config).find_timeline(id);
   if (copy == nullptr) return fail(kObjectNotFound, "branch not found");
+  if (copy->awaits_catalog) return fail(kTemporarilyUnavailable, "this state is not prepared yet", "Try again.");
+  // The reader does not wait for this. If it fails, the primary is suspended, and removed with the copy.
+  static constexpr TaskKind kAdopterRemovals{"adopter removals"};
+  engine_for_commands().start_task(kAdopterRemovals, primary.name,
+                                   [primary](state::Cluster& own) { (void)remove_endpoints(own, {primary}); });
   return *copy;
 }
 

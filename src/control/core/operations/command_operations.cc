@@ -107,6 +107,7 @@ Status finish_creations_without_operation(state::Cluster& cluster, const TenantI
 }  // namespace
 
 void use_engine_for_commands(Engine& engine) { daemon_engine = &engine; }
+Engine& engine_for_commands() { return *daemon_engine; }
 
 Status run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan) {
   operation.id = uuid_from_seed(hex(random_id_bytes()));

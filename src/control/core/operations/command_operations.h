@@ -12,6 +12,7 @@ namespace helium::control {
 
 // helium_control sets its engine before it serves commands.
 void use_engine_for_commands(Engine& engine);
+Engine& engine_for_commands();
 
 // Submits the operation and waits until it has ended. If another thread is working on a conflicting operation, waits
 // for that one first, so `plan` may be called several times. If a step fails with a temporary error, returns that error
