@@ -33,7 +33,7 @@ constexpr const char* kFindRisks = R"(
          'function, which would have these rights. Use an ordinary role.', ''
   WHERE EXISTS (SELECT FROM pg_roles WHERE rolsuper AND pg_has_role(session_user, oid, 'MEMBER')))";
 
-// An event trigger runs only at the end of that command, which has made the index invalid long before.
+// An event trigger runs only at the end of DROP INDEX CONCURRENTLY, long after the index has become invalid.
 constexpr const char* kFindIdentityIndexes = R"(
   SELECT 'identity_index', format('During a DROP INDEX CONCURRENTLY of one of these indexes, UPDATE and DELETE on its table would fail: %s. '
                                   'Change the replica identity before such a command.', left(string_agg(indexrelid::regclass::text, ', '), 1000)), ''
