@@ -54,6 +54,8 @@ class ScriptWriter {
     const Migration migration = plan_migration(comparison_, options_);
     problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
 
+    if (is_schema_only) report_unknown_values();
+
     write_header(migration);
     if (is_repair_) {
       section("Other sessions cannot write these tables until the script ends",
@@ -96,6 +98,7 @@ class ScriptWriter {
     };
     index_relations(comparison_.a, a_relations_);
     index_relations(comparison_.b, b_relations_);
+    if (!options_.has_only_known_rows) find_rewrites();
     if (summary_.table_filters.empty()) return {};
     // The goal is A with the changes of the selected tables.
     const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true},
@@ -108,6 +111,44 @@ class ScriptWriter {
     comparison_ = merge.merged();
     problems_ = merge.conflicts();
     return {};
+  }
+
+  // A USING clause and a volatile default leave only a new file of the table behind, so the catalogs cannot tell which
+  // values they gave to the rows.
+  void report_unknown_values() {
+    const auto& [a, b, matching] = comparison_;
+    const CatalogIndex index(b);
+    const auto is_rewritten = [&](ObjectId table) {
+      return matching.to_a[table] != kNone && b[table].kind == Kind::kTable &&
+             rewritten_tables_.contains(a[matching.to_a[table]].oid);
+    };
+    for (ObjectId id = 0; id < b.size(); ++id) {
+      const Object& column = b[id];
+      if (column.kind != Kind::kColumn || column.has("generated") ||
+          std::ranges::none_of(index.partition_tree(column.parent), is_rewritten))
+        continue;
+      const ObjectId old = matching.to_a[id];
+      const std::string name = b.describe(id);
+      if (old != kNone && converted_columns_.contains({a[a[old].parent].oid, a[old].number}))
+        problems_.push_back({name, "If " + name + " was converted with a USING clause, add that clause."});
+      // The script fills a column that is NOT NULL, or fails.
+      if (old == kNone && !column.has("not null") && !index.missing_value(id))
+        problems_.push_back({name, "If " + name + " was added with a default, give its value to the existing rows."});
+    }
+  }
+
+  // This reads the whole comparison, because a selection of tables takes unchanged objects from A.
+  void find_rewrites() {
+    const auto& [a, b, matching] = comparison_;
+    const Selection selected = select_tables(comparison_, {.tables = summary_.table_filters});
+    for (ObjectId old = 0; old < a.size(); ++old) {
+      const ObjectId id = matching.to_b[old];
+      if (id == kNone || !selected.a[old]) continue;
+      if (a[old].kind == Kind::kTable && a[old].detail("file") != b[id].detail("file"))
+        rewritten_tables_.insert(a[old].oid);
+      if (a[old].kind == Kind::kColumn && (comparison_.differs(old, "type") || b[id].has_detail("rewritten")))
+        converted_columns_.insert({a[a[old].parent].oid, a[old].number});
+    }
   }
 
   // A repair must not change a table that the user did not name.
@@ -214,8 +255,7 @@ class ScriptWriter {
       out_ += comment_line(
           fmt::format("Not compared: {}{}{}. {}", entry.kind, entry.name.empty() ? "" : " ", entry.name, entry.reason));
     if (!options_.has_only_known_rows)
-      out_ += comment_line(
-          "It has no rows. Add any backfill yourself, also for a USING clause, and for a new nullable column with a volatile default.");
+      out_ += comment_line("It has no rows, so it lacks any INSERT, UPDATE or DELETE of your migration.");
     for (const std::string& note : migration.notes) out_ += comment_line(note);
     out_ += "SET client_encoding = 'UTF8';\nSET standard_conforming_strings = on;\n";
     // The checks of a repair must see what was committed while it waited for its locks.
@@ -376,7 +416,9 @@ class ScriptWriter {
   const Summary& summary_;
   const std::function<Status(std::string_view)>& write_;
   Comparison comparison_;
-  std::map<uint32_t, ObjectId> a_relations_, b_relations_;  // by the OID in the diff file
+  std::set<uint32_t> rewritten_tables_;                       // OIDs in A.
+  std::set<std::pair<uint32_t, int32_t>> converted_columns_;  // The table's OID and the column's number in A.
+  std::map<uint32_t, ObjectId> a_relations_, b_relations_;    // by the OID in the diff file
   std::vector<MovedPartitions> moved_;
   std::vector<TableWork> tables_;
   RowPlan plan_;

@@ -173,3 +173,16 @@ def test_a_script_without_rows_does_what_the_migration_did_or_fails(production):
     assert "script is incomplete" in production.tool("psql", "-X", text=child.api.cluster.helium(*command)).stderr
     production.sql(script)
     assert production.sql("TABLE t") == "legacy|1"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("selection", [(), ("--table", "t")])
+def test_a_script_without_rows_fails_if_the_migration_may_have_computed_values(production, selection):
+    production.both("CREATE TABLE t (n int, s varchar(5)); INSERT INTO t VALUES (1, 'a')")
+    harmless = "ALTER s TYPE text, ADD plain int, ADD constant int DEFAULT 7"
+    for i, change in enumerate(["ALTER n TYPE bigint USING n * 100", "ALTER n TYPE int USING n * 100", "ADD token uuid DEFAULT gen_random_uuid()", harmless]):
+        child = production.branch.child(name=f"dev{i}")
+        child.sql("ALTER TABLE t " + change)
+        script = child.api.cluster.helium("diff", f"dev{i}", "--schema-only", "--sql", "--project", child.project_id, *selection)
+        assert ("script is incomplete" in production.tool("psql", "-X", text=script).stderr) == (change != harmless), script
+    assert production.sql("TABLE t") == "1|a||7"
