@@ -56,12 +56,15 @@ std::optional<Timestamp> parse_relative_time(std::string_view text, Timestamp no
   std::vector<std::string> words = time_words(text);
   if (words.empty()) return std::nullopt;
   if (words.size() == 1 && words[0] == "now") return now;
-  if (words.size() == 1 && words[0] == "yesterday") return now - std::chrono::days(1);
+  if (words.size() == 1 && words[0] == "yesterday")
+    return std::chrono::floor<std::chrono::seconds>(now) - std::chrono::days(1);
   const bool is_past = words.back() == "ago";
   if (!is_past && words.front() != "in") return std::nullopt;
   words.erase(is_past ? words.end() - 1 : words.begin());
   const std::optional<std::chrono::seconds> duration = sum_durations(words);
   if (!duration) return std::nullopt;
+  // A branch that follows a busy source in the logical mode has a state for each full second, but not between them.
+  if (is_past && *duration >= std::chrono::minutes(1)) now = std::chrono::floor<std::chrono::seconds>(now);
   return is_past ? now - *duration : now + *duration;
 }
 

@@ -120,10 +120,9 @@ struct TimelineConfig {
   // Set for a schema-only or anonymized copy and its descendants: the id of the timeline that the copy created.
   std::optional<TimelineId> copy_root{};
   // These are for a timeline that has followed a source in the logical mode. It has the first copy from
-  // `first_copy_lsn` on. `lag_periods` has the start and the end, in Unix milliseconds, of each period in which it was
-  // far behind.
-  std::optional<Lsn> first_copy_lsn{};
-  std::vector<uint64_t> lag_periods{};
+  // `first_copy_lsn` on. The follower was its only writer up to `cutover_lsn`.
+  std::optional<Lsn> first_copy_lsn{}, cutover_lsn{};
+  Lsn logically_followed_until() const { return first_copy_lsn ? cutover_lsn.value_or(Lsn::max()) : Lsn(); }
   std::string unknown_columns{};  // The stored fields that a later release has added. They are written back unchanged.
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 

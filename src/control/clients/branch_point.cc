@@ -23,8 +23,6 @@ constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
 Mutex source_times_mutex;
 std::map<TimelineId, state::UnixMillis> source_times GUARDED_BY(source_times_mutex);
-// A request that has waited for the follower has an older record of the timeline.
-std::map<TimelineId, std::vector<uint64_t>> last_lag_periods GUARDED_BY(source_times_mutex);
 
 // A follower that keeps up reports the present time within a few seconds.
 bool wait_for_source_time(const TimelineId& timeline, Timestamp time) {
@@ -35,28 +33,16 @@ bool wait_for_source_time(const TimelineId& timeline, Timestamp time) {
   }
 }
 
-Result<Lsn> query_lsn_at(const state::ClusterConfig& config, const TenantTimelineId& id, Timestamp time) {
+Result<nlohmann::json> query_time(const state::ClusterConfig& config, const TenantTimelineId& id, Timestamp time,
+                                  const std::string& options = "") {
   std::string text = format_timestamp(time);
   text.replace(text.find(' '), 1, "T").replace(text.find('+'), 3, "Z");
-  HELIUM_ASSIGN(const auto response,
-                call_pageserver(config, "GET", timeline_path(id) + "/get_lsn_by_timestamp?timestamp=" + text));
-  return lsn_field(response, "lsn");
+  return call_pageserver(config, "GET", timeline_path(id) + "/get_lsn_by_timestamp?timestamp=" + text + options);
 }
 
-Status check_was_not_behind(const state::TimelineConfig& timeline, Timestamp time) {
-  std::vector<uint64_t> periods = timeline.lag_periods;
-  if (const MutexLock lock(source_times_mutex); last_lag_periods.contains(timeline.id))
-    std::ranges::copy(last_lag_periods.at(timeline.id), std::back_inserter(periods));
-  for (size_t i = 0; i + 1 < periods.size(); i += 2) {
-    const Timestamp start{std::chrono::milliseconds(periods[i])}, end{std::chrono::milliseconds(periods[i + 1])};
-    if (start < time && time <= end)
-      return fail(
-          kInvalidRequest,
-          fmt::format("branch '{}' was far behind its source at {}", timeline.branch_name, format_timestamp(time)),
-          fmt::format("Choose a time {}after {}.", i == 0 ? "" : "before " + format_timestamp(start) + " or ",
-                      format_timestamp(end)));
-  }
-  return {};
+Result<Lsn> query_lsn_at(const state::ClusterConfig& config, const TenantTimelineId& id, Timestamp time) {
+  HELIUM_ASSIGN(const auto response, query_time(config, id, time));
+  return lsn_field(response, "lsn");
 }
 
 Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
@@ -68,13 +54,19 @@ Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, c
   }
 
   const bool is_complete = !timeline.branch.has_source || wait_for_source_time(timeline.id, time);
-  HELIUM_TRY(check_was_not_behind(timeline, time));
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
-  const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
-  HELIUM_ASSIGN(const Lsn last_commit, is_complete ? Lsn::max() : query_lsn_at(config, {tenant, timeline.id}, now));
-  HELIUM_ASSIGN(const Lsn lsn, query_lsn_at(config, {tenant, timeline.id}, time));
-  // In the logical mode, a later commit in Helium does not show that the source's commits have arrived.
-  if (lsn < last_commit && (is_complete || !timeline.first_copy_lsn || source_time(timeline.id) == 0)) return lsn;
+  const TenantTimelineId id{tenant, timeline.id};
+  const Lsn followed_until = timeline.logically_followed_until();
+  if (followed_until != Lsn::max()) {
+    const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
+    HELIUM_ASSIGN(const Lsn last_commit, is_complete ? Lsn::max() : query_lsn_at(config, id, now));
+    HELIUM_ASSIGN(const Lsn lsn, query_lsn_at(config, id, time));
+    if (lsn > followed_until && lsn < last_commit) return lsn;
+  }
+  if (followed_until.is_valid()) {
+    HELIUM_ASSIGN(const auto found, query_time(config, id, time, "&followed_until=" + to_string(followed_until)));
+    if (is_complete || found.value("is_complete", false)) return lsn_field(found, "lsn");
+  }
   return fail(kInvalidRequest,
               fmt::format("branch '{}' may lack commits that its source made before {}", timeline.branch_name,
                           format_timestamp(time)),
@@ -110,10 +102,8 @@ state::UnixMillis source_time(const TimelineId& timeline) {
   return source_times[timeline];
 }
 
-void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until,
-                      std::vector<uint64_t> last_lag_period) {
+void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until) {
   const MutexLock lock(source_times_mutex);
-  if (!last_lag_period.empty()) last_lag_periods[timeline] = std::move(last_lag_period);
   source_times[timeline] = std::max(source_times[timeline], std::min(complete_until, state::unix_millis()));
 }
 

@@ -20,8 +20,7 @@ Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, cons
 
 // Records that a followed timeline has all commits of its source before this time. A time after its last commit
 // resolves only up to there. Thread safe.
-void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until,
-                      std::vector<uint64_t> last_lag_period);
+void note_source_time(const TimelineId& timeline, state::UnixMillis complete_until);
 state::UnixMillis source_time(const TimelineId& timeline);  // Returns 0 if none was recorded.
 
 // An LSN in a branch's history that a lease protects from garbage collection for ten minutes.

@@ -10,6 +10,7 @@
 #include "follower/logical/sequences.h"
 #include "follower/logical/sync.h"
 #include "follower/logical/watch.h"
+#include "follower/logical/visibility.h"
 
 namespace helium::follower::logical {
 namespace {
@@ -21,17 +22,18 @@ constexpr Clock::duration kBatchTime = 250ms, kIdleTime = 1s, kIdleCommitTime = 
 // After work that loads the source, the follower waits this many times as long before it repeats that work.
 constexpr int kPauseFactor = 10;
 
-// $1 has the ids of the received transactions, which are counted if the query does not see them yet. A commit is in the
-// WAL before it becomes visible, for example while it waits for a synchronous standby.
-constexpr const char* kPollSource = R"(
-  PREPARE poll (bigint[]) AS SELECT (extract(epoch FROM now()) * 1000)::bigint, pg_current_wal_flush_lsn(), pg_postmaster_start_time(),
-    (SELECT count(*) FROM pg_current_snapshot() s, CAST(pg_snapshot_xmax(s)::text AS bigint) next, unnest($1) x
-     WHERE NOT pg_visible_in_snapshot((next + (x - next)::bit(32)::int)::text::xid8, s)), )";
+constexpr const char* kPollSource =
+    "PREPARE poll AS SELECT floor(extract(epoch FROM now()) * 1000)::bigint, pg_current_wal_flush_lsn(), pg_postmaster_start_time(), ";
 
 struct SourceMoment {
   int64_t time = 0;  // In Unix milliseconds.
   Lsn lsn;
   std::string server_start, schema_version;
+};
+
+struct Batch {
+  std::vector<uint32_t> xids;
+  wire::SourceTimes times;
 };
 
 class LogicalFollower {
@@ -49,7 +51,7 @@ class LogicalFollower {
       HELIUM_ASSIGN(const bool has_slot, has_usable_slot(context_));
       context_.must_disconnect = false;
       HELIUM_TRY(check_health(context_.exchange, order, !has_slot));
-      HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+      HELIUM_ASSIGN(const SourceMoment now, poll_source());
       // After a restart, the server may have another history, as when it was restored from a disk snapshot.
       const bool verifies = now.server_start != state_.server_start || is_verification_due();
       if (needs_sync || !has_slot || verifies || now.schema_version != state_.schema_version || has_request(order))
@@ -89,11 +91,22 @@ class LogicalFollower {
 
   bool is_verification_due() const { return std::time(nullptr) > state_.verified_at + kVerificationIntervalSeconds; }
 
-  Result<SourceMoment> poll_source(const std::string& xids) {
+  Result<SourceMoment> poll_source() {
+    HELIUM_ASSIGN(const Row row, context_.source->query_one("EXECUTE poll"));
+    HELIUM_ASSIGN(const Lsn lsn, parse_lsn(row.text(1)));
+    return SourceMoment{row.number(0), lsn, row.text(2), row.text(3)};
+  }
+
+  bool has_seen(const std::vector<uint32_t>& xids) const {
+    return std::ranges::all_of(xids, [&](uint32_t xid) { return polled_.sees(xid); });
+  }
+
+  // A commit is in the WAL before it becomes visible, for example while it waits for a synchronous standby.
+  Status wait_until_visible(const std::vector<uint32_t>& xids) {
     for (const auto deadline = Clock::now() + 30s; Clock::now() < deadline; std::this_thread::sleep_for(20ms)) {
-      HELIUM_ASSIGN(const Row row, context_.source->query_one("EXECUTE poll('{" + xids + "}')"));
-      HELIUM_ASSIGN(const Lsn lsn, parse_lsn(row.text(1)));
-      if (row.number(3) == 0) return SourceMoment{row.number(0), lsn, row.text(2), row.text(4)};
+      HELIUM_ASSIGN(const Row row, context_.source->query_one("SELECT pg_current_snapshot()"));
+      polled_ = Visibility(row.text(0));
+      if (has_seen(xids)) return {};
     }
     return fail(ErrorCode::kTimeout, "a commit on the source is waiting for a synchronous standby");
   }
@@ -141,7 +154,7 @@ class LogicalFollower {
     // The order matters: a session that has written is either still connected, or has reported its statistics.
     HELIUM_ASSIGN(Problems writers, find_writers(*context_.source));
     HELIUM_ASSIGN(const uint64_t written_rows, count_written_rows(*context_.source));
-    HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+    HELIUM_ASSIGN(const SourceMoment now, poll_source());
     if (written_rows != written_rows_ || now.schema_version != state_.schema_version ||
         now.server_start != state_.server_start)
       writers.push_back({"late_write", wire::ProblemLevel::kBlocker,
@@ -202,9 +215,7 @@ class LogicalFollower {
       report.error.clear();
       report.commit_lsn = position;
       report.source_lsn = std::max(report.source_lsn, position);
-      report.complete_until = std::max(report.complete_until, state_.lag.complete_until);
-      report.lag_start = state_.lag.start;
-      report.lag_end = state_.lag.end;
+      report.complete_until = std::max(report.complete_until, state_.complete_until);
     });
   }
 
@@ -231,6 +242,8 @@ class LogicalFollower {
       has_stale_table |= table.membership.empty() && table.is_readable;
     }
     const bool is_streaming = !has_stale_table || accepts(context_.order.options, kStaleTables);
+    polled_ = {};
+    next_begin_.reset();
     if (is_streaming) HELIUM_TRY(open_stream(context_));
     while (!is_interrupted() && !is_verification_due() && !(has_stale_table && Clock::now() > next_stale_copy_)) {
       HELIUM_ASSIGN(const bool has_same_schema, is_streaming ? apply_batch(applier, sequences) : wait_and_poll());
@@ -255,52 +268,73 @@ class LogicalFollower {
 
   Result<bool> wait_and_poll() {
     std::this_thread::sleep_for(kIdleTime);
-    HELIUM_ASSIGN(const SourceMoment now, poll_source(""));
+    HELIUM_ASSIGN(const SourceMoment now, poll_source());
     return now.schema_version == state_.schema_version;
   }
 
-  // Applies whole transactions for a short time. It commits them only if the source's schema is unchanged after them,
-  // and otherwise returns false.
-  Result<bool> apply_batch(Applier& applier, Sequences& sequences) {
+  // Applies whole transactions for a short time. A batch ends at each full second of the source's clock, so that the
+  // history has the state of that second.
+  Result<Batch> read_batch(Applier& applier) {
     Stream& stream = context_.stream;
-    Session& target = *context_.target;
-    std::string xids;
-    int64_t commit_time = 0;
+    const auto second_of = [](int64_t time) {
+      return std::chrono::ceil<std::chrono::seconds>(std::chrono::microseconds(time));
+    };
+    Batch batch;
     const auto started_at = Clock::now();
     while (stream.is_in_transaction() ||
-           Clock::now() - started_at < std::max(xids.empty() ? kIdleTime : kBatchTime, poll_pause_)) {
-      HELIUM_ASSIGN(Message message, stream.next());
+           Clock::now() < std::max(started_at + (batch.xids.empty() ? kIdleTime : kBatchTime), next_poll_)) {
+      HELIUM_ASSIGN(Message message, next_begin_ ? *std::exchange(next_begin_, std::nullopt) : stream.next());
       if (message.kind == Message::kBegin) {
-        if (xids.empty()) HELIUM_TRY(target.execute("BEGIN"));
-        add_item(xids, std::to_string(message.xid));
+        if (batch.xids.empty()) {
+          HELIUM_TRY(context_.target->execute("BEGIN"));
+          batch.times.first = message.commit_time;
+        } else if (second_of(message.commit_time) > second_of(batch.times.first)) {
+          next_begin_ = std::move(message);
+          break;
+        }
+        batch.xids.push_back(message.xid);
+        batch.times.last = std::max(batch.times.last, message.commit_time);
       }
-      if (message.kind == Message::kCommit) commit_time = message.commit_time;
       HELIUM_TRY(applier.take(message));
-      if (applier.has_failed_table()) return false;
-      if (xids.empty() && is_interrupted()) break;
+      if (applier.has_failed_table() || (batch.xids.empty() && is_interrupted())) break;
     }
-    const auto polled_at = Clock::now();
-    const Result<std::string> sequence_values = sequences.read_changes(*context_.source);
-    HELIUM_ASSIGN(const SourceMoment now, poll_source(xids));
-    poll_pause_ = std::min<Clock::duration>((Clock::now() - polled_at) * kPauseFactor, 5s);
-    if (now.schema_version != state_.schema_version) return false;
-    HELIUM_TRY(sequence_values);
+    return batch;
+  }
+
+  // Commits a batch only if the source's schema is unchanged after it, and otherwise returns false.
+  Result<bool> apply_batch(Applier& applier, Sequences& sequences) {
+    Session& target = *context_.target;
+    HELIUM_ASSIGN(const Batch batch, read_batch(applier));
+    if (applier.has_failed_table()) return false;
+    const Lsn position = context_.stream.position();
+    int64_t complete_until = std::max(batch.times.last / 1000, position >= last_poll_.lsn ? last_poll_.time : 0);
+    Result<std::string> sequence_values;
+    // One poll covers all batches of a backlog.
+    if (!next_begin_ || !polled_.sees(next_begin_->xid) || !has_seen(batch.xids)) {
+      if (next_begin_) std::this_thread::sleep_until(next_poll_);
+      HELIUM_TRY(wait_until_visible(batch.xids));
+      const auto polled_at = Clock::now();
+      sequence_values = sequences.read_changes(*context_.source);
+      HELIUM_ASSIGN(last_poll_, poll_source());
+      next_poll_ = Clock::now() + std::min<Clock::duration>((Clock::now() - polled_at) * kPauseFactor, 5s);
+      if (last_poll_.schema_version != state_.schema_version) return false;
+      HELIUM_TRY(sequence_values);
+      if (position >= last_poll_.lsn) complete_until = last_poll_.time;
+    }
     HELIUM_TRY(applier.flush());
     if (applier.has_failed_table()) return false;
 
-    const Lsn position = stream.position();
-    const int64_t source_time =
-        position >= now.lsn ? now.time : std::max(commit_time, position >= last_poll_.lsn ? last_poll_.time : 0);
-    if (xids.empty()) state_.lag.complete_until = std::max(state_.lag.complete_until, source_time);
-    if (!xids.empty() || !sequence_values->empty() ||
-        (position > state_.position && polled_at > committed_at_ + kIdleCommitTime)) {
-      HELIUM_TRY(target.execute((xids.empty() ? "BEGIN;" : "") + *sequence_values));
-      HELIUM_TRY(commit_position(target, state_, position, source_time));
-      stream.confirm(position);
-      committed_at_ = polled_at;
+    if (batch.xids.empty())
+      state_.complete_until = std::max(state_.complete_until, complete_until);
+    else
+      HELIUM_TRY(write_source_times(target, batch.times));
+    if (!batch.xids.empty() || !sequence_values->empty() ||
+        (position > state_.position && Clock::now() > committed_at_ + kIdleCommitTime)) {
+      HELIUM_TRY(target.execute((batch.xids.empty() ? "BEGIN;" : "") + *sequence_values));
+      HELIUM_TRY(commit_position(target, state_, position, complete_until));
+      context_.stream.confirm(position);
+      committed_at_ = Clock::now();
     }
-
-    last_poll_ = now;
     report_position(position);
     return true;
   }
@@ -308,11 +342,13 @@ class LogicalFollower {
   Context& context_;
   TargetState& state_;
   SourceMoment last_poll_;
+  Visibility polled_;                  // The schema and the sequences were read after these transactions.
+  std::optional<Message> next_begin_;  // It was received, and belongs to the next batch.
 
   uint64_t completed_request_ = 0, written_rows_ = 0;
   Problems cutover_problems_;
-  Clock::time_point committed_at_, next_stale_copy_, next_new_slot_;
-  Clock::duration poll_pause_{}, failed_sync_time_{};
+  Clock::time_point committed_at_, next_poll_, next_stale_copy_, next_new_slot_;
+  Clock::duration failed_sync_time_{};
 };
 
 }  // namespace

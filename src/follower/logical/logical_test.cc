@@ -7,29 +7,19 @@
 
 #include "follower/logical/applier.h"
 #include "follower/logical/net_changes.h"
-#include "follower/logical/lag_record.h"
+#include "follower/logical/visibility.h"
 
 namespace helium::follower::logical {
 namespace {
 
 using namespace std::string_view_literals;
 
-TEST(LagRecord, EachTimeIsInAPeriodOrHasRecentRows) {
-  std::mt19937 random(1);
-  LagRecord record;
-  int short_lags = 0;
-  for (int64_t now = 1'000'000, step = 0; step < 10'000; ++step) {
-    const int64_t previous = std::exchange(now, now + 1 + random() % 50'000);
-    const LagRecord old = std::exchange(record, record.after_commit(now, now - random() % 70'000));
-    if (now - old.complete_until > LagRecord::kLimit) {
-      ASSERT_TRUE(record.start <= std::max(previous, old.complete_until + LagRecord::kLimit) && record.end >= now)
-          << step;
-    } else {
-      ASSERT_TRUE(record.start == old.start && record.end == old.end) << step;
-      ++short_lags;
-    }
-  }
-  EXPECT_GT(short_lags, 1000);
+TEST(Visibility, FollowsTheSnapshotAcrossAWraparound) {
+  const Visibility snapshot("4294967290:4294967306:4294967290,4294967300");
+  for (const uint32_t xid : {4294967289u, 4294967291u, 3u, 9u}) EXPECT_TRUE(snapshot.sees(xid)) << xid;
+  for (const uint32_t xid : {4294967290u, 4u, 10u, 11u}) EXPECT_FALSE(snapshot.sees(xid)) << xid;
+  EXPECT_TRUE(Visibility("7:7:").sees(6));
+  EXPECT_FALSE(Visibility().sees(4294967289u));
 }
 
 TEST(Pgoutput, ParsesAnUpdateAndRefusesEachTruncation) {

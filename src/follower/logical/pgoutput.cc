@@ -46,14 +46,14 @@ Result<Message> parse_pgoutput(std::string_view bytes) {
     case 'B':
       message.kind = Message::kBegin;
       message.lsn = Lsn(std::byteswap(in.u64()));
-      in.raw(8);  // The commit time.
+      message.commit_time = static_cast<int64_t>(std::byteswap(in.u64()) + 1000 * wire::pg_time_to_unix_millis(0));
       message.xid = std::byteswap(in.u32());
       break;
     case 'C':
       message.kind = Message::kCommit;
       in.raw(1 + 8);  // Flags, and the start of the record.
       message.lsn = Lsn(std::byteswap(in.u64()));
-      message.commit_time = wire::pg_time_to_unix_millis(static_cast<int64_t>(std::byteswap(in.u64())));
+      in.raw(8);  // The commit time again.
       break;
     case 'R':
       message.kind = Message::kRelation;

@@ -39,7 +39,7 @@ struct Message {
   Kind kind = kOther;
   Lsn lsn{};                               // For kBegin the start of the commit record, and for kCommit its end.
   uint32_t xid = 0;                        // For kBegin.
-  int64_t commit_time = 0;                 // For kCommit, in Unix milliseconds.
+  int64_t commit_time = 0;                 // For kBegin, in Unix microseconds.
   uint32_t table = 0;                      // The OID, for kRelation and kChange.
   std::vector<PublishedColumn> columns{};  // For kRelation.
   RowChange change{};

@@ -25,10 +25,13 @@ Result<Catalog> Snapshot::open(SlotLifetime lifetime, TargetState& state) {
       reader_->execute("SET idle_in_transaction_session_timeout = '6h'; SET max_parallel_workers_per_gather = 0"));
   HELIUM_ASSIGN(state.position, begin_snapshot(order.options, slot, lifetime, *reader_));
   HELIUM_ASSIGN(const Row row,
-                reader_->query_one("SELECT pg_backend_pid(), pg_postmaster_start_time(), " + schema_version_sql()));
+                reader_->query_one(
+                    "SELECT pg_backend_pid(), pg_postmaster_start_time(), (extract(epoch FROM now()) * 1e6)::bigint, " +
+                    schema_version_sql()));
   context_.reader_pid = row.number(0);
   state.server_start = row.text(1);
-  state.schema_version = row.text(2);
+  time_ = row.number(2);
+  state.schema_version = row.text(3);
   HELIUM_TRY(reader_->execute(kBeginLocking));
   HELIUM_TRY(check_schema_names(*reader_));
   const Result<std::string> tables = describe_tables(*reader_, order.slot);

@@ -21,6 +21,7 @@ class Snapshot {
   // except for the catalog, which it returns.
   Result<Catalog> open(SlotLifetime lifetime, TargetState& state);
   Session& session() { return *reader_; }
+  int64_t time() const { return time_; }  // The source's time just after the snapshot was taken, in Unix microseconds.
 
   // Adds the rows with these keys to the target, or all rows if `keys` is empty.
   Status copy(const Table& table, const TextRows& keys = {});
@@ -34,6 +35,7 @@ class Snapshot {
 
   Context& context_;
   SessionPointer reader_;
+  int64_t time_ = 0;
   uint64_t uncounted_bytes_ = 0;
   Clock::time_point counted_at_ = Clock::now();
 };

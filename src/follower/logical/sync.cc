@@ -53,6 +53,7 @@ class Sync {
       state_.verified_at = std::time(nullptr);
       state_.repaired = list_names(repaired_);
     }
+    HELIUM_TRY(write_source_times(target_, {context_.state.complete_until * 1000, snapshot_.time()}));
     return commit_state(target_, context_.state, std::move(state_), options_.source_time);
   }
 

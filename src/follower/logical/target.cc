@@ -81,7 +81,7 @@ Status create_target(Session& session, Parameters admin, const Row& locale) {
     SET ROLE helium_applier; CREATE SCHEMA helium; GRANT USAGE ON SCHEMA helium TO PUBLIC;
     CREATE TABLE helium.source_state (position pg_lsn, schema_version text, tables text, catalog text, server_start text,
                                       verified_at bigint, omitted text, different text, repaired text, miscomputed text,
-                                      complete_until bigint, lag_start bigint, lag_end bigint);
+                                      complete_until bigint);
     INSERT INTO helium.source_state VALUES ('0/0'))",
                                          quote_identifier(database))));
   return {};
@@ -165,35 +165,31 @@ Result<wire::SourceCatalog> read_roles_and_database(Session& target) {
 Result<TargetState> read_state(Session& target) {
   HELIUM_ASSIGN(const Row row, target.query_one("TABLE helium.source_state"));
   HELIUM_ASSIGN(const Lsn position, parse_lsn(row.text(0)));
-  return TargetState{position,
-                     row.text(1),
-                     row.text(2),
-                     row.text(3),
-                     row.text(4),
-                     row.number(5),
-                     row.text(6),
-                     row.text(7),
-                     row.text(8),
-                     row.text(9),
-                     {row.number(10), row.number(11), row.number(12)}};
+  return TargetState{position,    row.text(1), row.text(2), row.text(3), row.text(4),   row.number(5),
+                     row.text(6), row.text(7), row.text(8), row.text(9), row.number(10)};
 }
 
-Status commit_position(Session& target, TargetState& state, Lsn position, int64_t source_time) {
-  const LagRecord lag = state.lag.after_commit(
-      std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1), source_time);
-  HELIUM_ASSIGN(
-      const uint64_t count,
-      target.execute(fmt::format(
-          "UPDATE helium.source_state SET position = '{}', complete_until = {}, lag_start = {}, lag_end = {} WHERE position = '{}'",
-          to_string(position), lag.complete_until, lag.start, lag.end, to_string(state.position))));
-  if (count != 1) return fail(ErrorCode::kFenced, "another follower has written to the branch");
-  HELIUM_TRY(target.execute("COMMIT"));
-  state.position = position;
-  state.lag = lag;
+Status write_source_times(Session& target, const wire::SourceTimes& times) {
+  HELIUM_TRY(target.query(
+      "SELECT pg_logical_emit_message(true, $1, xid8send(pg_current_xact_id()) || int8send($2) || int8send($3))",
+      {std::string(wire::kSourceTimesPrefix), std::to_string(times.first), std::to_string(times.last)}));
   return {};
 }
 
-Status commit_state(Session& target, TargetState& state, TargetState next, int64_t source_time) {
+Status commit_position(Session& target, TargetState& state, Lsn position, int64_t complete_until) {
+  complete_until = std::max(complete_until, state.complete_until);
+  HELIUM_ASSIGN(const uint64_t count,
+                target.execute(fmt::format(
+                    "UPDATE helium.source_state SET position = '{}', complete_until = {} WHERE position = '{}'",
+                    to_string(position), complete_until, to_string(state.position))));
+  if (count != 1) return fail(ErrorCode::kFenced, "another follower has written to the branch");
+  HELIUM_TRY(target.execute("COMMIT"));
+  state.position = position;
+  state.complete_until = complete_until;
+  return {};
+}
+
+Status commit_state(Session& target, TargetState& state, TargetState next, int64_t complete_until) {
   HELIUM_TRY(target.query(
       R"(
     UPDATE helium.source_state SET schema_version = $1, server_start = $4, verified_at = $5, omitted = $6, different = $7, repaired = $8,
@@ -201,8 +197,8 @@ Status commit_state(Session& target, TargetState& state, TargetState next, int64
       tables = CASE tables WHEN $2 THEN tables ELSE $2 END, catalog = CASE catalog WHEN $3 THEN catalog ELSE $3 END)",
       {next.schema_version, next.tables, next.catalog, next.server_start, std::to_string(next.verified_at),
        next.omitted, next.different, next.repaired, next.miscomputed}));
-  HELIUM_TRY(commit_position(target, state, next.position, source_time));
-  next.lag = state.lag;
+  HELIUM_TRY(commit_position(target, state, next.position, complete_until));
+  next.complete_until = state.complete_until;
   state = std::move(next);
   return {};
 }

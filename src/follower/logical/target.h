@@ -9,7 +9,7 @@
 #include <string>
 #include "common/base/lsn.h"
 #include "follower/logical/sessions.h"
-#include "follower/logical/lag_record.h"
+#include "common/wire/source/source_times.h"
 
 namespace helium::follower::logical {
 
@@ -23,7 +23,7 @@ struct TargetState {
   std::string omitted{}, different{}, repaired{};
   // The OIDs, each in parentheses, of the tables whose generated columns get other values here than the source has.
   std::string miscomputed{};
-  LagRecord lag{};
+  int64_t complete_until = 0;  // The rows have all commits of the source before this time, in Unix milliseconds.
 
   void add_miscomputed(uint32_t oid) { miscomputed += "(" + std::to_string(oid) + ")"; }
   bool is_miscomputed(uint32_t oid) const { return miscomputed.contains("(" + std::to_string(oid) + ")"); }
@@ -40,9 +40,11 @@ Result<SessionPointer> open_target(Session& source, const Parameters& admin);
 Result<wire::SourceCatalog> read_roles_and_database(Session& target);
 
 Result<TargetState> read_state(Session& target);
-// These end the open transaction, whose rows are those that the source had at `source_time`, and then update `state`.
-// They return kFenced if the stored position is not that of `state`.
-Status commit_position(Session& target, TargetState& state, Lsn position, int64_t source_time);
-Status commit_state(Session& target, TargetState& state, TargetState next, int64_t source_time);
+// Records which commits of the source the open transaction has.
+Status write_source_times(Session& target, const wire::SourceTimes& times);
+// These end the open transaction, and then update `state`. They return kFenced if the stored position is not that of
+// `state`.
+Status commit_position(Session& target, TargetState& state, Lsn position, int64_t complete_until);
+Status commit_state(Session& target, TargetState& state, TargetState next, int64_t complete_until);
 
 }  // namespace helium::follower::logical

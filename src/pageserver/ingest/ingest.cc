@@ -43,6 +43,7 @@ Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineSto
   ingest->clock_ = std::move(clock);
   ingest->commit_time_ = last_position.time;
   ingest->commit_lsn_ = last_position.commit_lsn;
+  HELIUM_ASSIGN(ingest->source_batch_, source_batch_at(*ingest->store_, ingest->state_.last_record_lsn));
   return ingest;
 }
 
@@ -95,10 +96,10 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
                 fmt::format("the WAL record at {} links to a previous record at {}, but the last ingested record "
                             "starts at {}",
                             view.start_lsn, record.prev_lsn, state_.last_record_start));
-  const std::pair last_commit{commit_lsn_, commit_time_};
+  const std::tuple last_commit{commit_lsn_, commit_time_, source_batch_};
   auto applied = apply({record, view}, store_position);
   if (!applied) {
-    std::tie(commit_lsn_, commit_time_) = last_commit;
+    std::tie(commit_lsn_, commit_time_, source_batch_) = last_commit;
     roll_back();
     return fail(std::move(applied).error().context(
         fmt::format("ingest {} at {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_),

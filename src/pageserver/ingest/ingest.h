@@ -40,6 +40,7 @@
 #include "common/pg/page/page_message.h"
 #include "common/pg/wal/wal_record.h"
 #include "common/pg/wal/wal_stream.h"
+#include "pageserver/read/source_times.h"
 
 namespace helium::pageserver {
 
@@ -174,6 +175,7 @@ class Ingest {
   std::optional<pg::Checkpoint> stored_checkpoint_;  // The checkpoint that was last written to the store.
   Lsn stored_position_lsn_;
   std::function<Timestamp()> clock_;
+  SourceBatch source_batch_;
   int64_t commit_time_ = 0;  // The time in the last commit record.
   Lsn commit_lsn_;           // The end of the last commit record.
 };

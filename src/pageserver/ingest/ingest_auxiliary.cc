@@ -33,6 +33,12 @@ Status Ingest::on_logical_message(const RecordContext& context) {
   } else if (record.prefix == pg::kPageMessagePrefix) {
     if (pg::PageMessage message; decode_and_verify(pg::decode_page_message, message))
       return put_page_from_message(message);
+  } else if (record.prefix == wire::kSourceTimesPrefix && record.payload.size() == 24) {
+    // Any session can write this message. The control plane uses the times only where a follower was the only writer.
+    const auto field = [&](size_t i) { return std::byteswap(load<int64_t>(&record.payload[8 * i])); };
+    source_batch_.next_xid = static_cast<uint32_t>(field(0));
+    source_batch_.next_times = {field(1), field(2)};
+    writer_.put_data(layer::Key::source_times(), encode(source_batch_));
   }
   return {};
 }

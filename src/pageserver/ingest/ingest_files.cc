@@ -3,6 +3,7 @@
 #include "pageserver/ingest/ingest.h"
 #include "common/redo/side_effects.h"
 #include "common/redo/xact_record.h"
+#include "pageserver/ingest/commit_times.h"
 
 namespace helium::pageserver {
 
@@ -79,6 +80,10 @@ void Ingest::put_position(const RecordContext& context) {
   if (is_commit(context.record)) {
     commit_lsn_ = context.view.end_lsn;
     commit_time_ = redo::xact_end_time(context.record).value_or(commit_time_);
+    if (source_batch_.next_xid != 0 && source_batch_.next_xid == context.record.xid) {
+      source_batch_ = source_batch_.committed(commit_lsn_, from_pg_time(commit_time_) + kClockSkewMax);
+      writer_.put_data(Key::source_times(), encode(source_batch_));
+    }
   }
   writer_.put_data(Key::wal_position(),
                    encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid, checkpoint.next_multi,

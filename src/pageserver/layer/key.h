@@ -39,6 +39,7 @@ enum class KeyKind : uint8_t {
   kTwophase = 0x04,
   kAuxFile = 0x05,
   kReplOrigin = 0x06,
+  kSourceTimes = 0x07,
   kDbDir = 0x10,
   kRelmap = 0x11,
   kRelSize = 0x12,
@@ -63,6 +64,7 @@ class Key {
   static Key twophase(uint64_t xid);
   static Key aux_file(uint64_t name_hash, uint8_t slot = 0);  // `slot` distinguishes names with the same hash
   static Key repl_origin(uint16_t id);
+  static Key source_times();
   static Key db_dir(uint32_t spcnode, uint32_t dbnode);
   // The key of a database's pg_filenode.map. The map of the shared catalogs has spcnode 1664 (pg_global) and dbnode 0.
   static Key relmap(uint32_t spcnode, uint32_t dbnode);

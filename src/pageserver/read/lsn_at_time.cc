@@ -5,6 +5,7 @@
 #include "pageserver/layer/format/timeline_index.h"
 #include "pageserver/ingest/commit_times.h"
 #include "pageserver/format.h"
+#include "pageserver/read/source_times.h"
 
 namespace helium::pageserver {
 namespace {
@@ -204,6 +205,34 @@ class TimeSearch {
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time) {
   if (!timeline.has_inherited_data()) return fail(timeline.ancestor_lag_error());
   return TimeSearch(timeline, time).run();
+}
+
+Result<SourcePoint> lsn_at_source_time(const Timeline& timeline, Timestamp time, Lsn end) {
+  if (!timeline.has_inherited_data()) return fail(timeline.ancestor_lag_error());
+  const Lsn oldest = timeline.oldest_lsn();
+  end = std::max(oldest, std::min(end, timeline.readable_lsn()));
+  const auto is_too_late = [&](Lsn lsn) -> Result<bool> {
+    HELIUM_ASSIGN(const SourceBatch batch, source_batch_at(*timeline.store(), lsn));
+    return batch.first() > time;
+  };
+  HELIUM_ASSIGN(const Lsn too_late, first_lsn_beyond(oldest, end + 1, is_too_late));
+  HELIUM_ASSIGN(const SourceBatch batch, source_batch_at(*timeline.store(), Lsn(too_late.bytes() - 1)));
+  if (!batch.commit_lsn.is_valid() || (batch.commit_lsn <= oldest && time < batch.last())) {
+    HELIUM_ASSIGN(const SourceBatch first,
+                  source_batch_at(*timeline.store(), batch.commit_lsn.is_valid() ? oldest : std::min(too_late, end)));
+    return fail(ErrorCode::kLsnTooOld,
+                fmt::format("{} is older than the retained history of timeline {}, which begins at {}",
+                            format_timestamp(time), timeline.id().timeline, format_timestamp(first.last())));
+  }
+  if (time < batch.last())
+    return fail(
+        ErrorCode::kInvalid,
+        fmt::format(
+            "the source's changes around {} were applied together, so the nearest states are those of '{}' and '{}'",
+            format_timestamp(time), format_timestamp(batch.first() - std::chrono::microseconds(1)),
+            format_timestamp(batch.last())),
+        "Choose one of these times.");
+  return SourcePoint{std::max(batch.commit_lsn, oldest), too_late <= end || time == batch.last()};
 }
 
 }  // namespace helium::pageserver

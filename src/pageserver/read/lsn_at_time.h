@@ -18,4 +18,12 @@ namespace helium::pageserver {
 // is false.
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time);
 
+struct SourcePoint {
+  Lsn lsn;
+  bool is_complete = false;  // If not, commits that the source made before the time may still arrive.
+};
+// Searches the WAL up to `end` by the times of the source's commits (source_times.h). Errors: as above, and kInvalid
+// if commits before and after the time were applied together.
+Result<SourcePoint> lsn_at_source_time(const Timeline& timeline, Timestamp time, Lsn end);
+
 }  // namespace helium::pageserver

@@ -115,6 +115,42 @@ TEST_F(LsnAtTime, BeforeTheFirstCommitOfABranchItIsTheLastInheritedCommit) {
   EXPECT_EQ(lsn_at(39), start);
 }
 
+TEST_F(LsnAtTime, ASourcesTimeMeansTheLastCommittedBatchAndIsRefusedInsideOne) {
+  const auto announce = [&](int64_t xid, int first, int last) {
+    ByteWriter out;
+    out.raw(pg::logical_message_header(wire::kSourceTimesPrefix.size() + 1, 24));
+    out.raw(as_bytes(wire::kSourceTimesPrefix));
+    out.u8(0);
+    for (const int64_t field : {xid, at(first).time_since_epoch().count(), at(last).time_since_epoch().count()})
+      out.u64(std::byteswap(field));
+    ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(out.view()));
+  };
+  const auto find = [&](int second, Lsn end = Lsn::max()) { return lsn_at_source_time(*timeline_, at(second), end); };
+  announce(1000, 0, 10);
+  const Lsn copy = commit_at(100);
+  announce(999, 15, 50);  // This transaction never commits.
+  commit_at(101);
+  announce(1000, 20, 22);
+  restart();
+  const Lsn second = commit_at(102);
+  EXPECT_EQ(find(9).error().code, ErrorCode::kLsnTooOld);
+  EXPECT_EQ(find(19).value().lsn, copy);
+  EXPECT_TRUE(find(19).value().is_complete);
+  EXPECT_EQ(find(21).error().code, ErrorCode::kInvalid);
+  EXPECT_EQ(find(22).value().lsn, second);
+  EXPECT_FALSE(find(23).value().is_complete);
+  EXPECT_EQ(find(23, copy).value().lsn, copy);
+  const Lsn cutoff = other_wal();
+  forget_all();
+  EXPECT_EQ(find(21).error().code, ErrorCode::kLsnTooOld);
+  EXPECT_EQ(find(23).value().lsn, cutoff);
+  announce(1000, kYear, kYear);
+  commit_at(103);
+  announce(1000, 200, 200);
+  const Lsn last = commit_at(201);
+  EXPECT_EQ(find(200).value().lsn, last);
+}
+
 // Commit i happens at second 10 * (i + 1), and one commit carries a wrong time. If the test parameter is true, ingest
 // is late: the pageserver receives all commits only after the last one has happened.
 class OneWrongClock : public LsnAtTime, public testing::WithParamInterface<bool> {};

@@ -3,6 +3,7 @@
 
 #include "common/base/check.h"
 #include "pageserver/read/values.h"
+#include "pageserver/read/source_times.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -10,6 +11,7 @@ using namespace helium::pageserver;
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const ByteView bytes(reinterpret_cast<const std::byte*>(data), size);
   if (const auto value = decode_rel_size(bytes)) CHECK(*decode_rel_size(encode(*value)) == *value);
+  if (const auto value = decode_source_batch(bytes)) CHECK(std::ranges::equal(encode(*value), bytes));
   if (const auto value = decode_wal_position(bytes)) CHECK(*decode_wal_position(encode(*value)) == *value);
   if (const auto value = decode_repl_origin(bytes)) CHECK(*decode_repl_origin(encode(*value)) == *value);
   if (const auto value = decode_aux_file(bytes)) CHECK(*decode_aux_file(encode(*value)) == *value);

@@ -10,6 +10,7 @@
 #include "pageserver/server/api_support.h"
 #include "common/base/failpoint.h"
 #include "pageserver/changes/same_rows.h"
+#include "pageserver/read/source_times.h"
 
 namespace helium::pageserver {
 namespace {
@@ -169,6 +170,8 @@ Result<json> show_transaction(Tenants& tenants, const http::Request& request) {
   response["before_timeline_id"] = response["timeline_id"];
   response["before_lsn"] = to_string(outcome.before_lsn);
   response["commit_time"] = format_timestamp(outcome.commit_time);
+  HELIUM_ASSIGN(const SourceBatch batch, source_batch_at(*outcome.commit.timeline->store(), outcome.commit.lsn));
+  if (batch.commit_lsn == outcome.commit.lsn) response["source_time"] = format_timestamp(batch.last());
   return response;
 }
 

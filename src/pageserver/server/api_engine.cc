@@ -89,6 +89,11 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
     return fail(ErrorCode::kInvalid, "the query parameter 'timestamp' is missing",
                 "Add it, for example ?timestamp=2026-11-22T06:00:00Z.");
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
+  if (request.query.contains("followed_until")) {
+    HELIUM_ASSIGN(const Lsn end, parse_lsn(request.query.at("followed_until")));
+    HELIUM_ASSIGN(const SourcePoint point, lsn_at_source_time(*timeline, time, end));
+    return json{{"lsn", to_string(point.lsn)}, {"is_complete", point.is_complete}};
+  }
   HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
   return json{{"lsn", to_string(lsn)}};
 }

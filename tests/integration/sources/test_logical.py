@@ -2,6 +2,7 @@
 Method: follow a stock server as an ordinary role, cause each failure, and compare the output of pg_dump."""
 
 import os
+import re
 import signal
 import threading
 
@@ -189,7 +190,7 @@ def test_a_change_without_a_migration_copies_the_database(service, follow):
 
 
 @pytest.mark.long
-def test_the_history_begins_with_the_first_copy_and_refuses_times_of_a_long_lag(service, follow):
+def test_the_history_begins_with_the_first_copy_and_has_the_times_of_the_source(service, follow):
     def now():
         return service.value("SELECT now()").isoformat()
 
@@ -205,11 +206,44 @@ def test_the_history_begins_with_the_first_copy_and_refuses_times_of_a_long_lag(
     main.catch_up(service)
     main.command("pause")
     service.sql("UPDATE account SET balance = 4711 WHERE id = 1")
-    service.sql("SELECT pg_sleep(61)")
     during = now()
+    service.sql("SELECT pg_sleep(1)")
+    service.sql("UPDATE account SET balance = 4712 WHERE id = 1")
     main.command("resume")
     main.catch_up(service)
-    assert (balance_at(before), balance_at(now())) == ("0", "4711")
+    assert (balance_at(before), balance_at(during), balance_at(now())) == ("0", "4711", "4712")
     assert "4711" in main.cluster.helium("row-history", "account", "id=1")
+
+    main.command("pause")
+    service.sql("UPDATE account SET balance = 1 WHERE id = 1")
+    skipped = now()
+    service.sql("UPDATE account SET balance = 2 WHERE id = 1; ALTER TABLE account ADD other int")
+    main.command("resume")
+    main.catch_up(service)
     main.command("remove")
-    assert "far behind its source" in balance_at(during)
+    nearest = re.search("those of '(.*)' and '(.*)'", balance_at(skipped)).groups()
+    assert [balance_at(each) for each in (during, *nearest)] == ["4711", "4712", "2"]
+
+
+@pytest.mark.long
+def test_each_second_has_the_commits_that_the_source_had_made_also_after_the_cutover(service, follow):
+    def write():
+        service.sql("DO $$ BEGIN FOR i IN 1..300 LOOP INSERT INTO event DEFAULT VALUES; COMMIT; PERFORM pg_sleep(0.01); END LOOP; END $$")
+
+    def counts():
+        return [main.value("SELECT count(*) FROM event", parent_timestamp=second.isoformat()) for second, _ in expected]
+
+    service.server.sql("ALTER SYSTEM SET track_commit_timestamp = on")
+    service.server.stop()
+    service.server.start()
+    service.sql("CREATE TABLE event (id serial PRIMARY KEY)")
+    main = follow().main
+    write()
+    main.command("pause")
+    write()
+    main.command("resume")
+    main.catch_up(service)
+    expected = service.sql("""SELECT date_trunc('second', pg_xact_commit_timestamp(xmin) + '0.999999 s'), max(id) FROM event GROUP BY 1 ORDER BY 1""")[:-1]
+    assert len(expected) >= 6 and counts() == [count for _, count in expected]
+    main.command("cutover", "--force")
+    assert counts() == [count for _, count in expected]

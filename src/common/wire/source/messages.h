@@ -140,10 +140,9 @@ struct SourceReport {
   uint64_t completed_sync = 0;                    // The last `sync_request` that is done.
   std::vector<SourceProblem> cutover_problems{};  // Why the source could still change at a final sync.
   uint64_t written_rows = 0;                      // The source's statistics had counted this many by then.
-  int64_t lag_start = 0, lag_end = 0;  // The last period in which the branch was far behind, in Unix milliseconds.
 };
 HELIUM_FIELDS(SourceReport, state, error, copied_bytes, copy_bytes, source_lsn, commit_lsn, complete_until,
               retained_bytes, problems, catalog, start_lsn, history, fork_lsn, is_standby, is_shut_down, completed_sync,
-              cutover_problems, written_rows, lag_start, lag_end)
+              cutover_problems, written_rows)
 
 }  // namespace helium::wire

@@ -292,6 +292,7 @@ void cut_over(Call& call) {
     state::TimelineConfig& timeline = call.branch(source.branch_id);
     operation.shares.insert(operation.branch_id = source.branch_id);
     timeline.branch.has_source = false;
+    if (source.is_logical()) timeline.cutover_lsn = end;
     source.cut_over_at = now.at;
     source.order.sync_request = 0;
     sources::stage_source(call.cluster, source);

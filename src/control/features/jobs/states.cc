@@ -130,7 +130,11 @@ Result<Transaction> find_transaction(const state::Cluster& cluster, const State&
   };
   HELIUM_ASSIGN(transaction.after, read_state("timeline_id", "commit_lsn"));
   HELIUM_ASSIGN(transaction.before, read_state("before_timeline_id", "before_lsn"));
-  HELIUM_ASSIGN(const Timestamp time, parse_timestamp(response.value("commit_time", "")));
+  const state::TimelineConfig* const owner = cluster.config.find_timeline({state.tenant, transaction.after.timeline});
+  const bool is_from_source = response.contains("source_time") && owner != nullptr &&
+                              transaction.after.lsn <= owner->logically_followed_until();
+  HELIUM_ASSIGN(const Timestamp time,
+                parse_timestamp(response.value(is_from_source ? "source_time" : "commit_time", "")));
   const std::string text = format_timestamp(time);
   transaction.committed_at = text.substr(0, 10) + "T" + text.substr(11, text.find('+') - 11) + "Z";
   return transaction;

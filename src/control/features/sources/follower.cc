@@ -146,20 +146,16 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
   const bool has_new_catalog = !report.catalog.roles.empty() && report.catalog != source.check.catalog;
   const auto lasting =
       std::ranges::find(report.problems, std::string(wire::kUnreadablePages), &wire::SourceProblem::id);
-  const state::TimelineConfig* const known = std::as_const(cluster.config).find_timeline({source.tenant, timeline});
-  const bool has_new_lag = known != nullptr && with_lag_period(known->lag_periods, report) != known->lag_periods;
-  if (has_new_catalog || has_new_lag || (!report.history.empty() && report.history != source.order.history) ||
+  if (has_new_catalog || (!report.history.empty() && report.history != source.order.history) ||
       (lasting != report.problems.end() && source.lasting_problems.empty())) {
     HELIUM_TRY(update_source(cluster, source, [&] {
       if (!report.history.empty()) source.order.history = report.history;
       if (lasting != report.problems.end()) source.lasting_problems = {*lasting};
-      if (state::TimelineConfig* const stored = cluster.config.find_timeline({source.tenant, timeline}))
-        stored->lag_periods = with_lag_period(stored->lag_periods, report);
       if (has_new_catalog) source.check.catalog = report.catalog;
       return stage_catalog_of_source(cluster, source, timeline);
     }));
   }
-  if (!report.is_standby) clients::note_source_time(timeline, report.complete_until, with_lag_period({}, report));
+  if (!report.is_standby) clients::note_source_time(timeline, report.complete_until);
   observe_source(source.tenant, [&](Observation& seen) {
     const int64_t complete_until = report.complete_until != 0 ? report.complete_until : seen.report.complete_until;
     seen.report = report;

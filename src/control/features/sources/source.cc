@@ -71,18 +71,6 @@ void compare_with_installation(const Installation& installed, wire::SourceCheck&
   }
 }
 
-std::vector<uint64_t> with_lag_period(std::vector<uint64_t> periods, const wire::SourceReport& report) {
-  constexpr size_t kPeriodsMax = 64;
-  const uint64_t start = report.lag_start, end = report.lag_end;
-  if (end <= start) return periods;
-  if (!periods.empty() && start <= periods.back())
-    periods.back() = std::max(periods.back(), end);
-  else
-    periods.insert(periods.end(), {start, end});
-  if (periods.size() > 2 * kPeriodsMax) periods.erase(periods.begin() + 1, periods.begin() + 3);
-  return periods;
-}
-
 std::string removal_sql(const Source& source) {
   return fmt::format("SELECT pg_drop_replication_slot('{}');", source.order.slot) +
          (source.is_logical()

@@ -60,9 +60,6 @@ struct Installation {
 // Adds a problem for each difference that matters.
 void compare_with_installation(const Installation& installed, wire::SourceCheck& check);
 
-// Returns TimelineConfig::lag_periods with the period of the report. If there are many, the two oldest become one.
-std::vector<uint64_t> with_lag_period(std::vector<uint64_t> periods, const wire::SourceReport& report);
-
 // Returns the SQL that removes what Helium has created on the source.
 std::string removal_sql(const Source& source);
 

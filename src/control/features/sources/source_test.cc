@@ -9,17 +9,6 @@
 namespace helium::sources {
 namespace {
 
-TEST(LagPeriods, AreExtendedAndJoinedButNeverForgotten) {
-  using Periods = std::vector<uint64_t>;
-  EXPECT_EQ(with_lag_period({0, 5}, {}), (Periods{0, 5}));
-  EXPECT_EQ(with_lag_period({0, 5}, {.lag_start = 0, .lag_end = 7}), (Periods{0, 7}));
-  Periods periods;
-  for (int64_t i = 0; i < 64; ++i) periods = with_lag_period(periods, {.lag_start = 10 * i, .lag_end = 10 * i + 1});
-  const Periods joined = with_lag_period(periods, {.lag_start = 633, .lag_end = 700});
-  ASSERT_EQ(joined.size(), periods.size());
-  EXPECT_EQ((Periods{joined[0], joined[1], joined[126], joined[127]}), (Periods{0, 11, 633, 700}));
-}
-
 TEST(Source, NoFollowerRunsAfterACutoverARemovalOrAPause) {
   using enum SourceAction;
   EXPECT_EQ(choose_action({}, true, false, 5), kFollow);

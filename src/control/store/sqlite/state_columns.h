@@ -37,7 +37,7 @@ HELIUM_FIELD_LIST(TenantConfig, id, pageserver, moving_to, left_at, (name, proje
 
 HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members,
                   confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, first_copy_lsn,
-                  lag_periods, (branch_id, branch.id), (label, branch.label), (created_at, branch.created_at),
+                  cutover_lsn, (branch_id, branch.id), (label, branch.label), (created_at, branch.created_at),
                   (updated_at, branch.updated_at), (reset_at, branch.reset_at), (expires_at, branch.expires_at),
                   (deleted, branch.deleted), (is_purging, branch.is_purging), (is_protected, branch.is_protected),
                   (is_closed, branch.is_closed), (annotation, branch.annotation),
