@@ -226,6 +226,19 @@ Status DirectoryStore::put_or_link(std::string_view key, ByteView content, const
   return put(key, content, PutMode::kIfAbsent);
 }
 
+bool DirectoryStore::link_from_file(std::string_view key, const std::string& file) {
+  const Result<fs::path> object = path_of(key);
+  // A file with several names may be a project template, whose damage must not reach the stored copies.
+  std::error_code ignored;
+  return object && fs::hard_link_count(file, ignored) == 1 && check_store_exists() &&
+         make_dirs(object->parent_path()) && ::link(file.c_str(), object->c_str()) == 0 && make_object_durable(*object);
+}
+
+bool DirectoryStore::link_to_file(std::string_view key, const std::string& file) {
+  const Result<fs::path> object = path_of(key);
+  return object && ::link(object->c_str(), file.c_str()) == 0;
+}
+
 Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_ASSIGN(const fs::path source, path_of(from));
   HELIUM_ASSIGN(const fs::path target, path_of(to));

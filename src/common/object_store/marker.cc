@@ -135,6 +135,10 @@ class FencedStore final : public ObjectStore {
     HELIUM_TRY(marker_->check());
     return store_->put_or_link(key, content, file);
   }
+  bool link_from_file(std::string_view key, const std::string& file) override {
+    return marker_->check() && store_->link_from_file(key, file);
+  }
+  bool link_to_file(std::string_view key, const std::string& file) override { return store_->link_to_file(key, file); }
   Status copy(std::string_view from, std::string_view to) override {
     HELIUM_TRY(marker_->check());
     return store_->copy(from, to);

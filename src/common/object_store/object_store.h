@@ -64,6 +64,10 @@ class ObjectStore {
   virtual Status put_or_link(std::string_view key, ByteView content, const std::string& /*file*/) {
     return put(key, content, PutMode::kIfAbsent);
   }
+  // A store on the same file system can share an immutable file with its caller, through a hard link. These return
+  // false if that is not possible, or if the new name exists. The caller then copies the content.
+  virtual bool link_from_file(std::string_view /*key*/, const std::string& /*durable_file*/) { return false; }
+  virtual bool link_to_file(std::string_view /*key*/, const std::string& /*new_file*/) { return false; }
   // Copies object `from`, of up to 5 GiB, to `to` and replaces any existing object. The data does not leave the store.
   virtual Status copy(std::string_view from, std::string_view to);
   virtual Result<Bytes> get(std::string_view key) = 0;

@@ -48,6 +48,12 @@ class SharedDirectoryStore final : public ObjectStore {
   Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
     return call([&] { return store_->put_or_link(key, content, file); });
   }
+  bool link_from_file(std::string_view key, const std::string& file) override {
+    return call([&] { return Result<bool>(store_->link_from_file(key, file)); }).value_or(false);
+  }
+  bool link_to_file(std::string_view key, const std::string& file) override {
+    return call([&] { return Result<bool>(store_->link_to_file(key, file)); }).value_or(false);
+  }
   Status copy(std::string_view from, std::string_view to) override {
     return call([&] { return store_->copy(from, to); });
   }

@@ -101,6 +101,16 @@ LayerBytes::Extents LayerBytes::extents_of(uint64_t offset, size_t size) const {
           (offset + size + layer_context_->extent_bytes - 1) / layer_context_->extent_bytes};
 }
 
+// Makes the stored object the local file, if both can be on one file system.
+void LayerBytes::link_from_store() {
+  if (local_bytes_ > 0 || !layer_context_->store || !ReadTierLimit::includes(ReadTier::kObjectStore)) return;
+  const std::string temporary = path() + "." + std::to_string(BlockCache::new_file_id()) + std::string(kPartSuffix);
+  if (!layer_context_->store->link_to_file(layer_context_->key_prefix + name_, temporary)) return;
+  adopt(temporary, std::vector<bool>(extents_of(0, size_).end, true));
+  (void)layer_context_->disk->remove_file(temporary);
+  layer_context_->budget->enforce();
+}
+
 Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decode) {
   if (offset > size_ || size > size_ - offset) return fail(ErrorCode::kTruncated, "unexpected end of file");
   const auto decoded = [&](Result<Bytes> bytes) -> Result<Bytes> {
@@ -117,6 +127,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   }
   HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kDisk));
 
+  link_from_store();
   const Extents extents = extents_of(offset, size);
   MutexLock lock(mutex_);
   if (is_being_fetched(extents)) HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
@@ -316,6 +327,7 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
 }
 
 Status LayerBytes::upload(const std::atomic<bool>& canceled) const {
+  if (layer_context_->store->link_from_file(layer_context_->key_prefix + name_, path())) return {};
   return layer_context_->store->put_from(
       layer_context_->key_prefix + name_, size_, [&](uint64_t offset, MutableByteView to) -> Status {
         if (canceled) return fail(ErrorCode::kCanceled, "layer upload was canceled because the timeline is stopping");

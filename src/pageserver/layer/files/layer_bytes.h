@@ -120,6 +120,7 @@ class LayerBytes {
     size_t first, end;
   };
 
+  void link_from_store();
   std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
   bool is_being_fetched(Extents extents) const REQUIRES(mutex_);
