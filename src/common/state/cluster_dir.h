@@ -40,6 +40,9 @@ class ClusterDir {
   // These functions return the directory, pid file and log file of a process. They do no I/O.
   process::DaemonFiles pageserver_files(uint64_t id) const;
   process::DaemonFiles safekeeper_files(uint64_t id) const;
+  // Durably creates that directory. If `parent` is not empty, it is a symbolic link to a new directory there. Errors:
+  // kIo.
+  Status create_safekeeper_dir(uint64_t id, const std::filesystem::path& parent) const;
   process::DaemonFiles broker_files() const;
   process::DaemonFiles endpoint_files(const std::string& name) const;
   // Returns the object store for layers and finished WAL, or nullopt if the cluster has none.

@@ -79,12 +79,9 @@ TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSa
     health.findings.push_back({HealthFinding::Kind::kFewCopies, lost_copies > 0,
                                fmt::format("only {} of {} copies of the WAL are available: {}", health.wal_copies,
                                            members, fmt::join(reasons, "; "))});
-  } else if (members < kTargetWalCopies) {
-    health.findings.push_back(
-        {HealthFinding::Kind::kFewCopies, false,
-         fmt::format("the WAL has only {} because the cluster was created with fewer than {} safekeepers, so commits "
-                     "stop when one fails",
-                     members == 1 ? "1 copy" : "2 copies", kTargetWalCopies)});
+  } else if (members == 2) {
+    health.findings.push_back({HealthFinding::Kind::kFewCopies, false,
+                               "the WAL has only 2 copies, so commits stop when either safekeeper fails"});
   }
   return health;
 }

@@ -25,13 +25,17 @@ bool contains_id(const std::vector<uint64_t>& ids, uint64_t id) { return std::ra
 
 // Adds a spare safekeeper on this node, which holds no timelines until it replaces another safekeeper. Without `id`,
 // it gets the next one. Call it within Cluster::update().
-Status add_spare_safekeeper(state::Cluster& cluster, std::optional<uint64_t> id, const SafekeeperAddOptions& options) {
+Status add_spare_safekeeper(state::Cluster& cluster, std::optional<uint64_t> id, const SafekeeperAddOptions& options,
+                            uint64_t replaced_id = 0) {
   HELIUM_TRY(add_safekeeper_to_node(cluster.config, cluster.config.own_node, options));
   state::SafekeeperConfig& added = cluster.config.safekeepers.back();
   added.id = id.value_or(added.id);
   added.role = SafekeeperRole::kSpare;
   HELIUM_TRY(state::check_ports_differ(cluster.config));
-  return make_dirs(cluster.safekeeper_files(added.id).dir);
+  // It gets the disk of the one that it replaces, if that disk is there.
+  std::error_code ignored;
+  const std::filesystem::path old = cluster.safekeeper_files(replaced_id).dir;
+  return cluster.create_safekeeper_dir(added.id, exists(old, ignored) ? read_symlink(old, ignored).parent_path() : "");
 }
 
 Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
@@ -72,7 +76,7 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
                   "Choose a safekeeper that is not a member, or create one with 'helium admin safekeeper add'.");
     }
   }
-  return added == nullptr ? add_spare_safekeeper(cluster, options.new_id, {}) : Status();
+  return added == nullptr ? add_spare_safekeeper(cluster, options.new_id, {}, options.old_id) : Status();
 }
 
 // Finishes interrupted timeline creations, because a membership change needs a majority that has the timeline.

@@ -92,7 +92,9 @@ void add_branch_findings(const state::Cluster& cluster, const clients::StorageHe
   }
   if (findings.list.size() == before && !storage.branches.empty())
     findings.ok("all copies of the WAL are available, and ingest keeps up");
-  if (count_wal_disks(cluster) == 1) findings.add("copies_share_disk", "all copies of the WAL are on one disk");
+  const auto has_one_copy = [](const clients::BranchHealth& each) { return each.copies.size() == 1; };
+  if (count_wal_disks(cluster) == 1 || std::ranges::any_of(storage.branches, has_one_copy))
+    findings.add("copies_share_disk", "all copies of the WAL are on one disk");
 }
 
 void add_backup_findings(const state::Cluster& cluster, const clients::RecoveryPoint& point, Findings& findings) {

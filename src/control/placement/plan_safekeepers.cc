@@ -1,8 +1,8 @@
 // Places timelines on safekeepers.
 //
 // The newest safekeeper of a node is its *current* one, and only that one becomes a member of further timelines. The
-// others are *surplus*: they hand over their timelines and are then retired. This serves the first machine, which has
-// three safekeepers, and a node that needs a new id because its safekeeper is a former member of a timeline.
+// others are *surplus*: they hand over their timelines and are then retired. This serves a first machine with
+// several safekeepers, and a node that needs a new id because its safekeeper is a former member of a timeline.
 
 #include <algorithm>
 #include <tuple>
@@ -160,7 +160,11 @@ class SafekeeperPlanner {
       add(timeline, {.kind = Kind::kChangeMember, .is_abort = true});
       return true;
     }
-    if (timeline.members.size() < kMembersPerTimeline && can_change(timeline, 0) &&
+    // Two members would stop commits when either fails, so a single one waits until there can be three.
+    const auto is_usable = [](const Site* site) { return !site->node->is_draining && !site->health().is_down(); };
+    const bool may_grow = timeline.members.size() > 1 ||
+                          std::cmp_greater_equal(std::ranges::count_if(current_, is_usable), kMembersPerTimeline);
+    if (may_grow && timeline.members.size() < kMembersPerTimeline && can_change(timeline, 0) &&
         begin_change(timeline, 0, Reason::kTooFew))
       return true;
     for (const MemberView& member : timeline.members) {
@@ -186,6 +190,7 @@ class SafekeeperPlanner {
   }
 
   void improve(const TimelineView& timeline) {
+    if (timeline.members.size() == 1) return;
     for (const Reason reason : {Reason::kZones, Reason::kSurplus, Reason::kBalance}) {
       // Surplus safekeepers leave first.
       for (const bool of_surplus : {true, false}) {

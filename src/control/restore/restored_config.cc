@@ -63,7 +63,7 @@ Status become_one_machine(state::ClusterConfig& config, uint64_t last_safekeeper
   config.cluster_version = 0;
   config.storage_broker.advertised.reset();
   const state::SafekeeperConfig first = config.safekeepers.front();
-  for (state::SafekeeperConfig each : state::make_safekeepers(3, first.pg_port, first.http_port)) {
+  for (state::SafekeeperConfig each : state::make_safekeepers(1, first.pg_port, first.http_port)) {
     each.node = config.own_node;
     each.id += last_safekeeper_id;
     config.safekeepers.push_back(each);

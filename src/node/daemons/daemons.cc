@@ -100,6 +100,10 @@ fs::path stop_marker_of(const Daemon& daemon) { return daemon.files.pid_file.str
 
 Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program(daemon.program));
+  if (std::error_code ignored; fs::is_symlink(daemon.files.dir, ignored) && !fs::exists(daemon.files.dir, ignored))
+    return fail(ErrorCode::kNotFound,
+                fmt::format("directory '{}' is missing", fs::read_symlink(daemon.files.dir, ignored).string()),
+                "Mount its disk. If the disk was replaced, create that directory.");
   HELIUM_TRY(make_dirs(daemon.files.dir));
   std::vector<std::string> argv{program.string()};
   argv.insert(argv.end(), daemon.arguments.begin(), daemon.arguments.end());

@@ -292,8 +292,11 @@ def test_a_single_safekeeper_grows_to_three(network):
         branch = cluster.api.project()
         enable(cluster)
         with Writer(branch):
-            grow(cluster, "b", "c")
-            settled(cluster, condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [1, 1, 1])
+            grow(cluster, "b")
+            branch.child()
+            settled(cluster, condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [2, 0])
+            grow(cluster, "c")
+            settled(cluster, condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [2, 2, 2])
             cluster.hosts["b"].crash()
         cluster.destroy()
 

@@ -12,7 +12,7 @@ import pytest
 
 from harness import cgroups, failpoints
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
-from harness.control_plane import ControlPlaneCluster
+from harness.control_plane import QuorumCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.sandboxes import isolation_options
 
@@ -26,7 +26,7 @@ def api(cgroup, make_cluster_of, request):
     """The API of a cluster that has the memory for two running endpoints and some frozen ones."""
     is_isolated = getattr(request, "param", "none") == "tenants"
     options = [*isolation_options(cgroup), "--pg-distrib-dir", str(PG_DISTRIB_DIR)] if is_isolated else []
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=options)
+    cluster = make_cluster_of(QuorumCluster, init_options=options)
     cluster.is_isolated = is_isolated
     cluster.helium("config", "set", "compute-limits=true", f"compute-cgroup={cgroup}", "compute-memory=2500MB")
     return cluster.api

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 
 from harness import failpoints
-from harness.control_plane import ControlPlaneCluster
+from harness.control_plane import QuorumCluster
 from harness.cluster import wait_until
 from harness.stock_server import each_version_with_default
 from test_read_only import frozen
@@ -95,7 +95,7 @@ def test_a_slow_stop_that_makes_progress_is_not_cut_short(cluster, monkeypatch, 
 
 def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
     failpoints.patch(monkeypatch, stop_stall_seconds=2)
-    cluster = make_cluster_of(ControlPlaneCluster)
+    cluster = make_cluster_of(QuorumCluster)
     cluster.expect_log("the stop was not clean: unlogged tables will be empty")
     branch = cluster.api.project()
     name = branch.endpoint_id

@@ -421,7 +421,7 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
 
 
 def test_an_organization_cannot_take_all_projects(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    cluster = make_cluster_of(ControlPlaneCluster)
     cluster.configure(projects_max=2)
     first, second = (re.search(r"with id (\S+)", cluster.helium("org", "create", name))[1] for name in ("first", "second"))
     deleted = cluster.api.project(org_id=first)

@@ -11,7 +11,7 @@ import socket
 import pytest
 
 from harness.cluster import pid_alive, wait_until
-from harness.control_plane import ControlPlaneCluster
+from harness.control_plane import ControlPlaneCluster, QuorumCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import processes_in, restore_command, wait_for_state_upload
 from harness.s3_fixtures import s3_options
@@ -84,7 +84,7 @@ def test_damage_is_found_and_repaired_and_then_a_drill_succeeds(make_cluster_of)
 
 @pytest.mark.long
 def test_a_scrub_repairs_only_from_intact_copies_and_only_as_the_owner(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--scrub-rate-mb", "500"])
+    cluster = make_cluster_of(QuorumCluster, init_options=["--scrub-rate-mb", "500"])
     store = cluster.repo / "object_store"
     main = cluster.api.project()
     main.sql(TABLE)
@@ -232,7 +232,7 @@ def test_objects_that_are_replaced_meanwhile_are_no_damage(make_cluster_of):
 
 @pytest.mark.long
 def test_lost_wal_a_damaged_marker_and_missing_safekeepers_are_not_called_good(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster)
+    cluster = make_cluster_of(QuorumCluster)
     cluster.expect_log(*STORAGE_UNAVAILABLE, "the marker has a wrong checksum")
     store, main = cluster.repo / "object_store", cluster.api.project()
     cluster.api("PATCH", main.endpoint, {"endpoint": {"settings": {"pg_settings": {"max_prepared_transactions": "2"}}}})

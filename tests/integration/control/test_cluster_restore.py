@@ -163,7 +163,7 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
 
     objects = files_in(store)
     assert not any(b"made-while-stopped" in content or b"PRIVATE KEY" in content for content in objects.values())
-    assert "0 of 3 safekeepers" in refusal(cluster, *restore)
+    assert "0 of 1 safekeepers" in refusal(cluster, *restore)
     key = (cluster.dir / "cluster.key").read_text().strip()
     for text, message in ((key[:-8] + "0" * 8, "does not decrypt"), (key[:13] + "0" * 32 + key[45:], "has no backup"),
                           ("hello", "not a cluster key")):

@@ -182,7 +182,7 @@ def test_a_stored_operation_runs_even_if_its_response_was_an_error(api, dev):
 
 
 def test_a_copy_of_the_state_brings_names_and_keys_back(make_cluster_of, temp_dir):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    cluster = make_cluster_of(ControlPlaneCluster)
     dev = cluster.api.project().child(name="dev")
     cluster.helium("control", "backup", temp_dir / "copy")
     assert (temp_dir / "copy").stat().st_mode & 0o777 == 0o600
@@ -264,23 +264,23 @@ def test_the_pageserver_dies(api, main, dev):
     assert made.get()["current_state"] == "ready"
 
 
-def test_most_safekeepers_die(api, main, dev):
+def test_the_safekeeper_dies(api, main, dev):
     cluster = api.cluster
     wal = cluster.repo / "safekeepers/sk1" / dev.project_id / json.loads((dev.dir / "endpoint.json").read_text())["timeline_id"]
-    with daemons_down(cluster, "sk1", "sk2"):
+    with daemons_down(cluster, "sk1"):
         assert "safekeepers" in api.expect_error(503, "POST", f"{main.project}/branches")
         api("POST", f"{dev.endpoint}/suspend")
         assert dev.state() == "idle"
     assert dev.sql("TABLE t") == 2
     wait_until(lambda: list(wal.glob("0*")))
-    with daemons_down(cluster, "sk1", "sk2"):
+    with daemons_down(cluster, "sk1"):
         api("DELETE", f"{dev.path}?hard_delete=true")
         wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
     wait_until(lambda: not list(wal.glob("0*")), 60, "the end of its WAL")
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("daemons, word", [(["pageserver"], "pageserver"), (["sk1", "sk2"], "safekeepers")])
+@pytest.mark.parametrize("daemons, word", [(["pageserver"], "pageserver"), (["sk1"], "safekeepers")])
 def test_a_wake_without_storage_ends_with_the_reason(api, dev, daemons, word):
     api("POST", f"{dev.endpoint}/suspend")
     with daemons_down(api.cluster, *daemons):
@@ -296,7 +296,7 @@ def test_on_a_full_disk_the_state_is_read_and_not_changed(temp_dir):
         pytest.skip("cannot mount a small file system here")
     with contextlib.ExitStack() as stack:
         stack.callback(subprocess.run, ["umount", "-l", temp_dir])
-        cluster = ControlPlaneCluster(temp_dir, init_options=["--num-safekeepers", "1"])
+        cluster = ControlPlaneCluster(temp_dir)
         stack.callback(cluster.destroy)
 
         def fill(name):

@@ -33,7 +33,7 @@ def test_storage_and_the_proxy_are_not_root_and_are_out_of_reach_of_postgresql(m
     store = home / "store"
     store.mkdir()
     (store / "notes").touch()
-    cluster = make_cluster_of(ControlPlaneCluster, "home/cluster", init_options=["--num-safekeepers", "1", "--object-store", str(store)])
+    cluster = make_cluster_of(ControlPlaneCluster, "home/cluster", init_options=["--object-store", str(store)])
     branch = cluster.api.project()
     branch.sql("CREATE TABLE t AS SELECT 1 AS x")
     postgres = os.stat(f"/proc/{branch.agent_pid()}/task").st_uid

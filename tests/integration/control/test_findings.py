@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from harness.cluster import freeze, wait_until
-from harness.control_plane import ControlPlaneCluster
+from harness.control_plane import QuorumCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from test_webhooks import receive  # noqa: F401
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.long
 @pytest.fixture
 def api(make_cluster_of, monkeypatch):
     monkeypatch.delenv("HELIUM_HANG_TIMEOUT_SECONDS")
-    cluster = make_cluster_of(ControlPlaneCluster)
+    cluster = make_cluster_of(QuorumCluster)
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     return cluster.api
 

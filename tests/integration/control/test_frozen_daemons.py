@@ -16,7 +16,7 @@ import uuid
 import pytest
 
 from harness.cluster import link_cached_initdb_images, pid_alive, wait_until
-from harness.control_plane import Branch, ControlPlaneCluster
+from harness.control_plane import Branch, QuorumCluster
 from harness.directories import cluster_directory
 from harness.s3_fixtures import s3_options
 from s3_server import S3Server
@@ -44,7 +44,7 @@ PAIRS = [pytest.param(frozen, command, marks=[] if (frozen, command) in DAILY el
          for frozen in FROZEN for command in COMMANDS]
 
 
-class TwoPageserverCluster(ControlPlaneCluster):
+class TwoPageserverCluster(QuorumCluster):
     def port_options(self):
         self.pageserver_port, self.pageserver_http = self.first_port + 14, self.first_port + 17
         return [*super().port_options(), "--num-pageservers", "2"]

@@ -283,7 +283,7 @@ def test_a_closed_pipe_aborts_nothing_and_a_full_disk_is_an_error(api):
 
 
 def test_every_command_uses_the_selected_project_and_a_permanent_deletion_asks(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    cluster = make_cluster_of(ControlPlaneCluster)
     live, toy = cluster.api.project(), cluster.api.project()
     for each in live, toy:
         cluster.helium("timeline", "branch", "--branch-name", "dev", "--project", each.project_id)

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from harness.cluster import http, wait_until
-from harness.control_plane import ControlPlaneCluster
+from harness.control_plane import ControlPlaneCluster, QuorumCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from test_health import wait_for_gauge
 
@@ -45,7 +45,7 @@ def test_the_budget_removes_caches_with_unlogged_tables_last(make_cluster_of, te
 
 @pytest.mark.long
 def test_the_health_check_skips_a_dormant_branch_but_notices_its_loss(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--evict-idle-after", "1"])
+    cluster = make_cluster_of(QuorumCluster, init_options=["--evict-idle-after", "1"])
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.configure(replaces_safekeepers=False)
     main = cluster.api.project()

@@ -39,7 +39,7 @@ def tour(cluster):
 
 
 def run_tour_steps(cluster):
-    ports = cluster
+    ports, cluster.has_quorum = cluster, False
     shown = re.escape(".helium")
     expect(cluster.init(),
            rf"Initializing pageserver node 1 at '127\.0\.0\.1:{ports.pageserver_port}' in \"{shown}\"\.\n"
@@ -47,7 +47,7 @@ def run_tour_steps(cluster):
            r"Next, run 'helium start' to start the cluster\.\n")
     safekeepers = "".join(
         rf"Starting safekeeper at '127\.0\.0\.1:{ports.safekeeper_port + i - 1}' in '{shown}/safekeepers/sk{i}'\.\n"
-        rf"safekeeper {i} started, pid: \d+\n" for i in (1, 2, 3))
+        rf"safekeeper {i} started, pid: \d+\n" for i in [1])
     expect(cluster.start(),
            rf"Starting storage broker at 127\.0\.0\.1:{ports.broker_port}\.\n"
            r"storage_broker started, pid: \d+\n"

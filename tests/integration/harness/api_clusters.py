@@ -6,7 +6,7 @@ from harness.control_plane import ControlPlaneCluster
 from harness.directories import cluster_directory
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
-DAEMONS = ("control", "proxy", "pageserver", "storage_broker", "sk1", "sk2", "sk3")
+DAEMONS = ("control", "proxy", "pageserver", "storage_broker", "sk1")
 
 
 def _state_of(cluster):

@@ -241,6 +241,7 @@ class HeliumError(Exception):
 
 class Cluster:
     proxy_address = "127.0.0.1"
+    has_quorum = True  # It has three safekeepers instead of the default, unless its options name a number.
 
     def __init__(self, directory, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
                  auth=True):
@@ -327,7 +328,10 @@ class Cluster:
                 "--endpoint-port", str(self.endpoint_port)]
 
     def init(self):
-        return self.helium("init", *self.port_options(), *self.auth_options, *self.init_options)
+        return self.helium("init", *self.port_options(), *self.auth_options, *self.quorum_options(), *self.init_options)
+
+    def quorum_options(self):
+        return ["--num-safekeepers", "3"] if self.has_quorum and "--num-safekeepers" not in self.init_options else []
 
     def start(self):
         """Starts only storage and the control plane. Tests start their endpoints themselves."""

@@ -210,6 +210,8 @@ def as_admin(branch, query):
 
 
 class ControlPlaneCluster(Cluster):
+    has_quorum = False
+
     def __init__(self, directory, **options):
         if not (BIN / "helium_proxy").exists():
             pytest.skip("helium_proxy is not built")
@@ -236,3 +238,7 @@ class ControlPlaneCluster(Cluster):
     def destroy(self):
         cache_initdb_images(self.repo / "pageserver_1" / "initdb_cache")
         super().destroy()
+
+
+class QuorumCluster(ControlPlaneCluster):
+    has_quorum = True

@@ -465,7 +465,7 @@ def test_a_frozen_proxy_keeps_an_endpoint_awake_and_a_dead_one_does_not(api, mai
     wait_until(lambda: not pid_alive(agent) or main.send_suspend_timeout(1), 120, "sleep")
 
 
-@pytest.mark.parametrize("daemons", [["pageserver"], ["sk1", "sk2"]], ids=["pageserver", "safekeepers"])
+@pytest.mark.parametrize("daemons", [["pageserver"], ["sk1"]], ids=["pageserver", "safekeepers"])
 def test_without_storage_a_wake_fails_and_a_waiting_client_is_served_later(api, main, daemons):
     wait_for_idle_suspend(main)
     with daemons_down(api.cluster, *daemons):
@@ -487,7 +487,7 @@ def test_usage_is_metered_dashboard_metrics_exist_and_no_password_leaks(api, mai
     wait_until(lambda: metric(cluster.api_port + 1, "helium_control_branch_logical_bytes", main.id) > 20e6, 120)
     assert psycopg_by_password(main, None, None) == 1
 
-    wait_until(lambda: metric(cluster.api_port + 1, "helium_control_branch_wal_copies", main.id) == 3, 120)
+    wait_until(lambda: metric(cluster.api_port + 1, "helium_control_branch_wal_copies", main.id) == 1, 120)
     pages = "".join(pages_of_metrics(main))
     for query in dashboard_queries():
         for name in re.findall(r"\b(?:helium|pageserver|safekeeper)_\w+", query):

@@ -72,7 +72,7 @@ def test_a_crash_before_a_physical_cutover_is_stored(own_api, servers):
     main = Followed.add(own_api, source.url())
     source.stop()
     main.wait_for(lambda status: status["is_shut_down"], "the shutdown")
-    follower, safekeepers = main.follower_pid(), [cluster.pid(each) for each in ("sk1", "sk2")]
+    follower, safekeepers = main.follower_pid(), [cluster.pid("sk1")]
     with ThreadPoolExecutor() as pool:
         for pid in safekeepers:  # The cutover then cannot fence the timeline.
             freeze(pid)

@@ -121,7 +121,7 @@ def test_no_failure_of_helium_blocks_the_commits_or_the_shutdown_of_the_source(o
         source.start()
 
     write_and_restart("smart")
-    for find_pids in (lambda: [cluster.pid("node"), main.follower_pid()], lambda: [cluster.pid(each) for each in ("node", "sk1", "sk2")]):
+    for find_pids in (lambda: [cluster.pid("node"), main.follower_pid()], lambda: [cluster.pid(each) for each in ("node", "sk1")]):
         main.catch_up(source)
         pids = find_pids()
         for pid in pids:

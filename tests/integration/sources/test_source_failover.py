@@ -36,7 +36,7 @@ def test_crashes_inside_records_leave_no_gap_and_no_duplicate(own_api, servers, 
     main.wait_for(lambda status: status["copied_bytes"], "the copy")
     cluster.restart("control")
     own_api.finish(main.added)
-    for victim in random.sample(["follower", "sk1", "sk2", "pageserver", "control", "source"] * 2, 12):
+    for victim in random.sample(["follower", "sk1", "sk1", "pageserver", "control", "source"] * 2, 12):
         load = source.start_pgbench(600, 2, "-R", "60", "-b", "tpcb-like@5", "-f", temp_dir / "long.sql")
         main.catch_up(source)
         time.sleep(random.uniform(0, 0.5))

@@ -360,7 +360,7 @@ def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(clu
 
 @pytest.mark.long
 def test_a_tenant_sees_a_history_conflict_but_not_the_repair_hint(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    cluster = make_cluster_of(ControlPlaneCluster)
     main = cluster.api.project()
     main.sql("CREATE TABLE t AS SELECT 1")
     cluster.stop()

@@ -30,6 +30,8 @@
 #include "node/endpoints/isolation.h"
 #include "node/endpoints/local_limits.h"
 #include "control/admin/settings_change.h"
+#include <sys/stat.h>
+#include <map>
 
 namespace helium::cli {
 namespace {
@@ -147,18 +149,34 @@ struct InitOptions {
   // It has the first pageserver, and no safekeeper. Further daemons use the next higher port numbers.
   state::ClusterConfig config;
   uint64_t pageserver_count = 1;
-  uint64_t safekeeper_count = 3;
+  uint64_t safekeeper_count = 1;
+  std::vector<std::string> safekeeper_disks;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
   std::string isolation;       // "none", "tenants", or empty for the default.
   bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
 };
 
+Status check_disks_differ(const std::vector<std::string>& dirs) {
+  std::map<dev_t, std::string> seen;
+  for (const std::string& dir : dirs) {
+    struct stat status{};
+    if (::stat(dir.c_str(), &status) != 0 || !S_ISDIR(status.st_mode))
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a directory", dir), "Mount the disk first.");
+    if (const auto [other, is_new] = seen.emplace(status.st_dev, dir); !is_new)
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' and '{}' are on the same file system", other->second, dir),
+                  "Name each disk once, and check that it is mounted.");
+  }
+  return {};
+}
+
 Status init_cluster(InitOptions options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
   HELIUM_TRY(check_init_directory(cluster));
 
   state::ClusterConfig& config = options.config;
+  HELIUM_TRY(check_disks_differ(options.safekeeper_disks));
+  if (!options.safekeeper_disks.empty()) options.safekeeper_count = options.safekeeper_disks.size();
   if (options.safekeeper_count == 0 || options.safekeeper_count > 9) {
     return fail(ErrorCode::kInvalid, fmt::format("invalid value {} for --num-safekeepers", options.safekeeper_count),
                 "Choose a number from 1 to 9. An odd number is best.");
@@ -204,7 +222,10 @@ Status init_cluster(InitOptions options) {
     HELIUM_TRY(make_dirs(cluster.pageserver_files(pageserver.id).dir));
   }
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
-    HELIUM_TRY(make_dirs(cluster.safekeeper_files(safekeeper.id).dir));
+    const fs::path disk = options.safekeeper_disks.empty() ? fs::path()
+                                                           : fs::absolute(options.safekeeper_disks[safekeeper.id - 1]) /
+                                                                 ("helium-" + cluster.config.cluster_id);
+    HELIUM_TRY(cluster.create_safekeeper_dir(safekeeper.id, disk));
   }
   HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
   if (cluster.config.auth) HELIUM_TRY(state::create_keys(cluster));
@@ -248,7 +269,12 @@ void add_init_command(CommandLine& line) {
               kShowsDefault)
       .check(CLI::IsMember({"on", "off"}))
       .option("--num-safekeepers", init.safekeeper_count,
-              "Number of safekeepers, which store the WAL, from 1 to 9. An odd number is best.", kShowsDefault)
+              "Number of safekeepers in the cluster directory, from 1 to 9. More than one is for trying out quorums.",
+              kShowsDefault)
+      .option(
+          "--safekeeper-disk", init.safekeeper_disks,
+          "Directory on a disk that gets a safekeeper, which stores the WAL. Give three to survive the loss of one.")
+      .excludes("--num-safekeepers")
       .option("--num-pageservers", init.pageserver_count,
               "Number of pageservers. Each tenant is stored on one of them.", kShowsDefault)
       .check(CLI::Range(1, 64))

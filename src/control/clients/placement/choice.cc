@@ -36,11 +36,16 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
   std::map<state::NodeId, uint64_t> newest;
   for (const uint64_t id : candidates) newest[node_of(id)->id] = std::max(newest[node_of(id)->id], id);
   std::map<uint64_t, size_t> loads;
+  bool has_quorums = false;
   for (const state::TenantConfig& tenant : config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       for (const uint64_t id : timeline.members) ++loads[id];
+      has_quorums |= timeline.members.size() > 1;
     }
   }
+  // Two members would stop commits when either fails, so a growing cluster goes from one to three.
+  if (candidates.size() == 2 && newest.size() == 2 && !has_quorums)
+    return {candidates[node_of(candidates[0])->status == state::NodeStatus::kDraining ? 1 : 0]};
   const auto rank = [&](uint64_t id) {
     const state::NodeConfig* node = node_of(id);
     const auto in_zone = std::ranges::count(chosen, node->zone, [&](uint64_t other) { return node_of(other)->zone; });
