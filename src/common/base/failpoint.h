@@ -50,6 +50,7 @@ enum class Failpoint {
   kLayerFreezeBytes,
   // Replaces the target size of a key partition and of a layer file.
   kLayerPartitionBytes,
+  kImportRepeatsPage,
   // Makes writers wait up to an hour for storage before an endpoint's cache may exceed its budget.
   kCacheWaitsForStorage,
   // Makes the agent evict every evictable block at once, and compare it with the page in storage.

@@ -43,6 +43,7 @@ constexpr Definition kDefinitions[] = {
     {Failpoint::kReleaseOffset, "release_offset", ValueKind::kNumber},
     {Failpoint::kLayerFreezeBytes, "layer_freeze_bytes", ValueKind::kNumber},
     {Failpoint::kLayerPartitionBytes, "layer_partition_bytes", ValueKind::kNumber},
+    {Failpoint::kImportRepeatsPage, "import_repeats_page", ValueKind::kNumber},
     {Failpoint::kCacheWaitsForStorage, "cache_waits_for_storage", ValueKind::kNone},
     {Failpoint::kCacheStress, "cache_stress", ValueKind::kNone},
     {Failpoint::kArenaMb, "arena_mb", ValueKind::kNumber, FailpointScope::kSandboxes},

@@ -13,6 +13,7 @@
 #include "common/pg/wal/wal_stream.h"
 #include "common/redo/side_effects.h"
 #include "pageserver/ingest/backup_pages.h"
+#include "common/base/failpoint.h"
 
 namespace helium::pageserver {
 namespace {
@@ -132,7 +133,16 @@ Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress&
     HELIUM_ASSIGN(const layer::Put value, backup_->value_of(rel, blkno, page));
     return import.add(value.key, value.kind, value.bytes);
   };
-  std::map<pg::RelTag, uint32_t> next_blocks;
+  std::map<pg::RelTag, uint32_t> next_blocks, repeated;
+  const auto repeat_page = [&](const pg::RelTag& rel, MutableByteView page, uint32_t count) -> Status {
+    progress.total_bytes += uint64_t{count} * page.size();
+    for (uint32_t& blkno = repeated[rel]; blkno < count; ++blkno, progress.done_bytes += page.size()) {
+      store<uint64_t>(page.last(8).data(), blkno);
+      HELIUM_TRY(add_page(import, Key::rel_block(rel, blkno), page));
+    }
+    return {};
+  };
+  const std::optional<uint64_t> repetitions = failpoint_number(Failpoint::kImportRepeatsPage);
   for (const auto& [file, bytes] : files_.rel_bytes) {
     if (backup_ != nullptr) {
       uint32_t& next = next_blocks[file.rel];
@@ -145,11 +155,13 @@ Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress&
       const uint32_t blkno = file.segno * pg::kRelSegBlocks + number;
       if (backup_ != nullptr) return add_from_backup(file.rel, blkno, page);
       HELIUM_TRY(check_page(file.rel, blkno, page));
+      if (repetitions && as_text(page).ends_with("repeatme")) return repeat_page(file.rel, page, *repetitions);
       return add_page(import, Key::rel_block(file.rel, blkno), page);
     }));
   }
   for (const auto& [rel, nblocks] : files_.fork_blocks)
-    HELIUM_TRY(import.add(Key::rel_size(rel), ValueKind::kData, encode(RelSizeValue{nblocks, false, {}})));
+    HELIUM_TRY(import.add(Key::rel_size(rel), ValueKind::kData,
+                          encode(RelSizeValue{std::max(nblocks, repeated[rel]), false, {}})));
   return {};
 }
 

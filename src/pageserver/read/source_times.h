@@ -5,7 +5,7 @@
 
 #include "common/base/timestamp.h"
 #include "common/wire/source/source_times.h"
-#include "pageserver/layer/timeline_store.h"
+#include "pageserver/layer/store.h"
 
 namespace helium::pageserver {
 

@@ -231,7 +231,7 @@ def test_each_second_has_the_commits_that_the_source_had_made_also_after_the_cut
         service.sql("DO $$ BEGIN FOR i IN 1..300 LOOP INSERT INTO event DEFAULT VALUES; COMMIT; PERFORM pg_sleep(0.01); END LOOP; END $$")
 
     def counts():
-        return [main.value("SELECT count(*) FROM event", parent_timestamp=second.isoformat()) for second, _ in expected]
+        return [Database(main.child(parent_timestamp=second.isoformat()).uri, 15).value("SELECT count(*) FROM event") for second, _ in expected]
 
     service.server.sql("ALTER SYSTEM SET track_commit_timestamp = on")
     service.server.stop()
