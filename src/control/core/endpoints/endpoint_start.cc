@@ -490,7 +490,8 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_TRY(end_assignment(cluster, endpoint, /*removes_files=*/true));
   // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
-  node::delete_removed_endpoints(cluster);
+  // A cutover must not wait for this, and helium_node does it too.
+  if (!state::serves_source(endpoint)) node::delete_removed_endpoints(cluster);
   node::unmount_sandbox(dir);
   std::error_code error;
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());

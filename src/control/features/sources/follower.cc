@@ -20,6 +20,7 @@
 #include "control/store/endpoint_records.h"
 #include "node/endpoints/sandbox_addresses.h"
 #include "common/state/source_endpoints.h"
+#include "control/core/computes/compute_stop.h"
 
 namespace helium::sources {
 namespace {
@@ -170,6 +171,12 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
 Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant) {
   std::vector<state::Endpoint> followers = control::endpoints_on(cluster, {tenant, {}});
   std::erase_if(followers, [](const state::Endpoint& each) { return !state::serves_source(each); });
+  // A clean stop would save a cache that is removed next, while a cutover holds up the writers.
+  std::vector<state::Endpoint> targets = followers;
+  std::erase_if(targets,
+                [](const state::Endpoint& each) { return each.name != state::target_primary_name(each.timeline); });
+  if (!targets.empty())
+    (void)control::stop_computes(cluster, targets, node::StopMode::kImmediate, std::chrono::seconds(10));
   return followers.empty() ? Status() : control::remove_endpoints(cluster, followers);
 }
 
