@@ -38,12 +38,12 @@ groups:
         annotations:
           summary: "Commits to branch {{ $labels.branch }} wait, because most of its safekeepers are unavailable."
       - alert: HeliumTooFewWalCopies
-        expr: helium_control_branch_wal_copies < 3
+        expr: helium_control_branch_wal_copies == 2
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "Branch {{ $labels.branch }} has fewer than three copies of its WAL."
+          summary: "Branch {{ $labels.branch }} has only two copies of its WAL."
       - alert: HeliumIngestStalled
         expr: helium_control_branch_ingest_stalled == 1
         for: 1m

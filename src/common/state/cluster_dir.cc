@@ -88,11 +88,12 @@ process::DaemonFiles ClusterDir::pageserver_files(uint64_t id) const {
 
 Status ClusterDir::create_safekeeper_dir(uint64_t id, const fs::path& parent) const {
   const fs::path name = safekeeper_files(id).dir, target = parent / name.filename();
+  std::error_code error;
+  fs::remove(name, error);  // An interrupted attempt may have left a link or an empty directory.
   if (parent.empty()) return make_dirs(name);
   HELIUM_TRY(make_dirs(target));
   HELIUM_TRY(make_dirs(name.parent_path()));
-  std::error_code error;
-  fs::remove(name, error);  // An interrupted attempt may have left a link or an empty directory.
+
   fs::create_directory_symlink(target, name, error);
   if (error) return fail_errno(fmt::format("could not create the link '{}'", name.string()), error.value());
   return sync_dir(name.parent_path());

@@ -67,8 +67,10 @@ TEST(Health, ALongTailOfAnOlderTermIsNoCopy) {
   EXPECT_EQ(evaluate_timeline(sample, sample).wal_copies, 2u);
 }
 
-TEST(Health, ASingleSafekeeperGivesAWarning) {
-  const TimelineSample sample{{{1, copy_at(800, 800)}}};
+TEST(Health, TwoSafekeepersGiveAWarningButOneIsNormal) {
+  TimelineSample sample{{{1, copy_at(800, 800)}}};
+  EXPECT_FALSE(evaluate_timeline(sample, sample).has(FindingKind::kFewCopies));
+  sample.copies[2] = sample.copies[1];
   const TimelineHealth health = evaluate_timeline(sample, sample);
   ASSERT_TRUE(health.has(FindingKind::kFewCopies));
   EXPECT_FALSE(health.findings[0].is_problem);

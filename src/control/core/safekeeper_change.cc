@@ -32,10 +32,15 @@ Status add_spare_safekeeper(state::Cluster& cluster, std::optional<uint64_t> id,
   added.id = id.value_or(added.id);
   added.role = SafekeeperRole::kSpare;
   HELIUM_TRY(state::check_ports_differ(cluster.config));
-  // It gets the disk of the one that it replaces, if that disk is there.
+  // It gets the disk of the one that it replaces.
   std::error_code ignored;
   const std::filesystem::path old = cluster.safekeeper_files(replaced_id).dir;
-  return cluster.create_safekeeper_dir(added.id, exists(old, ignored) ? read_symlink(old, ignored).parent_path() : "");
+  const std::filesystem::path target = read_symlink(old, ignored);
+  if (!target.empty() && !exists(target, ignored))
+    return fail(
+        ErrorCode::kInvalid, fmt::format("directory '{}' is missing", target.string()),
+        "Mount a new disk and create that directory. To use the cluster's disk, run 'helium admin safekeeper add' first.");
+  return cluster.create_safekeeper_dir(added.id, target.parent_path());
 }
 
 Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {

@@ -135,13 +135,14 @@ Status check_loss_is_accepted(const state::Cluster& cluster, const state::Cluste
     return fail(ErrorCode::kInvalid, "--port-offset cannot be combined with directories of safekeepers",
                 "Those directories contain the safekeepers' ports. Omit the option.");
   if (options.accepts_loss || survivors > all / 2 || config.tenants.empty()) return {};
-  return fail(ErrorCode::kInvalid,
-              fmt::format("'{}/safekeepers' has the directories of {} of {} safekeepers, so the commits that had not "
-                          "been uploaded{} would be lost, and so would all replication slots",
-                          cluster.display_path(), survivors, all,
-                          marker ? fmt::format(" when the cluster last ran ({})", time_text(marker->time)) : ""),
-              "Nothing was changed. Move the directories skN of most safekeepers there, or pass --accept-loss. "
-              "--dry-run shows the last uploaded commit of each branch.");
+  return fail(
+      ErrorCode::kInvalid,
+      fmt::format("'{}/safekeepers' has the directories of {} of {} safekeepers, so the commits that had not "
+                  "been uploaded{} would be lost, and so would all replication slots",
+                  cluster.display_path(), survivors, all,
+                  marker ? fmt::format(" when the cluster last ran ({})", time_text(marker->time)) : ""),
+      "Nothing was changed. Move the directories skN of most safekeepers there, link to them, or pass --accept-loss. "
+      "--dry-run shows the last uploaded commit of each branch.");
 }
 
 Status check_marker_is_unchanged(ObjectStore& store, const std::string& cluster_id,

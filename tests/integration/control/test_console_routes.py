@@ -100,7 +100,7 @@ def test_monitoring_shows_locks_and_queries_and_keeps_nothing_awake(api, console
     wait_until(lambda: poll_every_screen() == "idle", 180, "the suspension")
     assert poll_every_screen() == "idle" and console("GET", branch.endpoint + "/sessions")["state"] == "asleep"
     cluster = console("GET", "/cluster")
-    assert all(each["is_up"] for each in cluster["daemons"]) and len(cluster["daemons"]) == 8 and cluster["operations"]
+    assert all(each["is_up"] for each in cluster["daemons"]) and len(cluster["daemons"]) == 6 and cluster["operations"]
     assert cluster["recovery_point"]["state_lag_seconds"] is not None
 
 

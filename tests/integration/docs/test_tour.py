@@ -97,7 +97,7 @@ def run_tour_steps(cluster):
         assert connection.execute("SELECT key FROM t ORDER BY key").fetchall() == [(1,), (2,)]
 
     pids = [int(path.read_text()) for path in cluster.repo.rglob("*.pid") if path.name != "postmaster.pid"]
-    assert len(pids) == 8
+    assert len(pids) == 6
     cluster.helium("stop")
     for pid in pids:
         wait_until(lambda: not pid_alive(pid), 5, f"process {pid} to exit")

@@ -52,7 +52,9 @@ def test_missing_layers_are_downloaded_and_fsck_checks_the_store(cluster):
     local = cluster.repo / "pageserver_1" / "tenants" / cluster.tenant_id
     (local / "timelines" / cluster.main_id / "index").unlink()
     for layer in local.rglob("layers/*"):
-        layer.write_bytes(layer.read_bytes()[:200])
+        start = layer.read_bytes()[:200]
+        layer.unlink()  # The stored object is another name of this file.
+        layer.write_bytes(start)
     cluster.start_daemon("pageserver")
     cluster.wait_for_attach()
     main.start()

@@ -37,7 +37,7 @@ json redundancy_view(const state::Cluster& cluster, const clients::StorageHealth
   size_t copies = std::min(clients::kTargetWalCopies, health.safekeepers_up.size());
   for (const clients::BranchHealth& each : health.branches)
     if (each.has_wal) copies = std::min(copies, each.health.wal_copies);
-  return {{"target_copies", clients::kTargetWalCopies},
+  return {{"target_copies", std::min(clients::kTargetWalCopies, cluster.config.active_safekeepers().size())},
           {"copies", copies},
           {"disks", std::min(copies, findings::count_wal_disks(cluster))},
           {"branches", health.branches.size()},

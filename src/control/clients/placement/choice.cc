@@ -45,7 +45,10 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
   }
   // Two members would stop commits when either fails, so a growing cluster goes from one to three.
   if (candidates.size() == 2 && newest.size() == 2 && !has_quorums)
-    return {candidates[node_of(candidates[0])->status == state::NodeStatus::kDraining ? 1 : 0]};
+    return {candidates[node_of(candidates[0])->status == state::NodeStatus::kDraining ||
+                               avoided.down_safekeepers.contains(candidates[0])
+                           ? 1
+                           : 0]};
   const auto rank = [&](uint64_t id) {
     const state::NodeConfig* node = node_of(id);
     const auto in_zone = std::ranges::count(chosen, node->zone, [&](uint64_t other) { return node_of(other)->zone; });

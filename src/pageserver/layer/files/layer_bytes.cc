@@ -106,7 +106,8 @@ void LayerBytes::link_from_store() {
   if (local_bytes_ > 0 || !layer_context_->store || !ReadTierLimit::includes(ReadTier::kObjectStore)) return;
   const std::string temporary = path() + "." + std::to_string(BlockCache::new_file_id()) + std::string(kPartSuffix);
   if (!layer_context_->store->link_to_file(layer_context_->key_prefix + name_, temporary)) return;
-  adopt(temporary, std::vector<bool>(extents_of(0, size_).end, true));
+  if (adopt(temporary, std::vector<bool>(extents_of(0, size_).end, true)))
+    layer_context_->budget->fetched_bytes_ += size_;
   (void)layer_context_->disk->remove_file(temporary);
   layer_context_->budget->enforce();
 }
