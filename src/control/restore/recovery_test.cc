@@ -46,6 +46,13 @@ TEST(Recovery, BranchesKeepTheirIdsParentsAndBranchPointsThroughSeveralRecoverie
   EXPECT_TRUE(control::due_expiry_tasks(tenant, {1, 1}, 0).empty());
 }
 
+TEST(Recovery, CommitsThatReplaceTheLostEndOfAFollowedHistoryHaveTheirOwnTimes) {
+  state::TenantConfig tenant = main_and_dev();
+  tenant.find_timeline(kMain)->first_copy_lsn = Lsn(40);
+  tenant.find_timeline(kMain)->cutover_lsn = Lsn(200);
+  EXPECT_EQ(apply_recovery(tenant, continued(kMain, 160)).logically_followed_until(), Lsn(160));
+}
+
 TEST(Recovery, AHistoryTimelineIsPurgedWhenNothingDependsOnIt) {
   state::TenantConfig tenant = main_and_dev();
   const Recovery moved{.kind = Recovery::Kind::kMovedBack, .timeline = kDev, .end_timeline = kMain, .end_lsn = Lsn(40)};

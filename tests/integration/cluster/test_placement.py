@@ -294,7 +294,7 @@ def test_a_single_safekeeper_grows_to_three(network):
         with Writer(branch):
             grow(cluster, "b")
             branch.child()
-            settled(cluster, condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [2, 0])
+            settled(cluster, ["too_few_copies"], condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [2, 0])
             grow(cluster, "c")
             settled(cluster, condition=lambda nodes: [each["timelines"] for each in nodes.values()] == [2, 2, 2])
             cluster.hosts["b"].crash()

@@ -49,7 +49,7 @@ class LargeTable:
             assert [-1 - n for n, in session.execute(f"SELECT n FROM large {where} ORDER BY n DESC")] == chosen
         diff = self.cluster.helium("diff", branch.id, "--project", branch.project_id, "--database", "postgres", "--role", "app", "--json", "--summary")
         [totals] = json.loads(diff)["tables"]
-        assert (totals["inserted"], totals["deleted"]) == (len(chosen), len(chosen)), diff
+        assert (totals["rows_added"], totals["rows_removed"]) == (len(chosen), len(chosen)), diff
 
     def pageserver_peak_megabytes(self):
         return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{self.cluster.pid('pageserver')}/status").read_text())[1]) // 1024
