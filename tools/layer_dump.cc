@@ -18,8 +18,20 @@ void print_range(const LayerRange& range) {
   fmt::print("lsns           from {} to {} (exclusive)\n", to_string(range.lsns.start()), to_string(range.lsns.end()));
 }
 
-Status dump_index(ByteView bytes) {
-  HELIUM_ASSIGN(const TimelineIndex index, decode_timeline_index(bytes));
+Status dump_index(const std::filesystem::path& path, ByteView bytes) {
+  // The edit files are next to the index on a pageserver's disk, and next to the layers in an object store.
+  const auto read_files = [dir = std::filesystem::absolute(path).parent_path()](std::span<const EditFile> files) {
+    std::vector<Bytes> contents;
+    for (const EditFile& file : files) {
+      fmt::print("edit file {}, {} bytes\n", file.name(), file.size);
+      const bool is_local = real_disk()->exists(dir / file.name());
+      contents.push_back(real_disk()
+                             ->read_all((is_local ? dir : dir / "../../layers" / dir.filename()) / file.name())
+                             .value_or(Bytes()));
+    }
+    return contents;
+  };
+  HELIUM_ASSIGN(const TimelineIndex index, decode_timeline_index(bytes, read_files));
   fmt::print("timeline {}\nstart_lsn {}\ndisk_consistent_lsn {}\n", to_string(index.timeline_id),
              to_string(index.start_lsn), to_string(index.disk_consistent_lsn));
   if (index.ancestor) fmt::print("ancestor {} at {}\n", to_string(index.ancestor->id), to_string(index.ancestor->lsn));
@@ -95,7 +107,7 @@ Status dump_layer(const std::filesystem::path& path, ByteView bytes, bool entrie
 
 Status dump(const std::filesystem::path& path, bool entries) {
   HELIUM_ASSIGN(const Bytes bytes, real_disk()->read_all(path));
-  if (bytes.size() >= 4 && load<uint32_t>(bytes.data()) == kTimelineIndexMagic) return dump_index(bytes);
+  if (bytes.size() >= 4 && load<uint32_t>(bytes.data()) == kTimelineIndexMagic) return dump_index(path, bytes);
   return dump_layer(path, bytes, entries);
 }
 

@@ -56,7 +56,7 @@ ONE_THREAD = {"pg_test", "redo_test", "sim_test", "control_sim_test", "web_token
 NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
     "agent_test": "RecordEnd.*",
-    "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*:AssignmentModel.*",
+    "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:CompactionModel.*:IndexModel.*:EngineModel.*:AssignmentModel.*",
     "object_store_test": "WalTailModel.*",
     "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*:ForkSizes.*:PageService.ATwoPhaseFileLarger*",
     "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",

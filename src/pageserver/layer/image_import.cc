@@ -12,8 +12,8 @@ Status ImageImport::start_from(const LayerTemplate& base) {
   CHECK(base.lsn() == start_lsn_ && images_.empty() && !has_template_);
   has_template_ = true;
   layout_ = base.layout();
-  for (KeyPartition& partition : layout_.partitions)
-    if (!partition.keys.start.is_block() && !partition.stack.at(0).layer) partition.stack.clear();
+  for (size_t i = 0; !layout_.partitions[i].keys.start.is_block(); ++i)
+    if (!layout_.partitions[i].stack.at(0).layer) layout_.partitions.edit(i).stack.clear();
   const LayerContext& context = *writer_.state_.layer_context();
   HELIUM_TRY(base.link_into(context.dir));
   return context.disk->sync_dir(context.dir);

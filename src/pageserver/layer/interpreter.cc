@@ -27,4 +27,17 @@ uint64_t LiveBlocks::count(const KeyRange& keys) const {
   return blocks;
 }
 
+void LiveBlocks::replace(const KeyRange& fork, const LiveBlocks& source) {
+  const auto own = std::ranges::lower_bound(runs_, fork.start, {}, &KeyRange::start);
+  const auto other = std::ranges::lower_bound(source.runs_, fork.start, {}, &KeyRange::start);
+  const bool had_blocks = own != runs_.end() && fork.contains(*own),
+             has_blocks = other != source.runs_.end() && fork.contains(*other);
+  if (had_blocks && has_blocks)
+    *own = *other;
+  else if (had_blocks)
+    runs_.erase(own);
+  else if (has_blocks)
+    runs_.insert(own, *other);
+}
+
 }  // namespace helium::layer

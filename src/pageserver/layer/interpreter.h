@@ -2,7 +2,7 @@
 // collect garbage.
 //
 // The store calls it from flush and job threads, and only at retained LSNs. No lock that reads need is held during a
-// call, because the interpreter reads from the store.
+// call, because the interpreter reads from the store. It must read on the calling thread (StoreState::Pin).
 
 #pragma once
 
@@ -24,7 +24,10 @@ class LiveBlocks {
   // Returns true if the key's block exists. Keys that are neither blocks nor ranges of zero pages always count as
   // existing.
   bool contains(const Key& key) const;
-  uint64_t count(const KeyRange& keys) const;  // returns the number of live blocks in the range
+  uint64_t count(const KeyRange& keys) const;    // returns the number of live blocks in the range
+  size_t forks() const { return runs_.size(); }  // returns the number of forks and segments that have blocks
+  // Replaces the blocks of one fork or segment, whose possible keys are `fork`, by those that `source` has there.
+  void replace(const KeyRange& fork, const LiveBlocks& source);
 
  private:
   std::vector<KeyRange> runs_;
@@ -42,7 +45,8 @@ class Interpreter {
   virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
   // Returns false if a record says more about a block than the page after it does. It then stays while it is retained.
   virtual bool can_replace_by_image(const Key&, ByteView /*record*/) const { return true; }
-  virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
+  // Returns the blocks of the forks and SLRU segments whose size keys are in `sizes`. It may include further ones.
+  virtual Result<LiveBlocks> live_blocks(const KeyRange& sizes, Lsn at) const = 0;
   // Returns the earlier LSNs that reads at `point` depend on. A database created by file copy reads its unchanged
   // blocks from the source database at the LSN of the copy.
   virtual Result<std::vector<RetainedPoint>> copy_source_points(const RetainedPoint& point) const = 0;

@@ -16,6 +16,8 @@
 #include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/layer/testing/test_support.h"
+#include "pageserver/layer/compaction/live_block_cache.h"
+#include "pageserver/layer/remote/warm_copy.h"
 
 namespace helium::layer {
 namespace {
@@ -25,6 +27,7 @@ class StoreJobs : public ::testing::Test {
   void SetUp() override {
     options_.limits.partition_bytes = 100'000;
     options_.limits.min_gain_bytes = 1000;
+    options_.limits.level0_files_max = 9;
     options_.extent_bytes = 4096;
     options_.block_cache = std::make_shared<BlockCache>(0);
     options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
@@ -66,7 +69,20 @@ class StoreJobs : public ::testing::Test {
     created->set_interpreter(&readers_.emplace_back(*created, model::Bug::kNone, [] { return true; }));
     return created;
   }
-  size_t objects() const { return objects_->list(options_.remote->layer_prefix(store_->timeline_id()))->size(); }
+  size_t objects(std::string_view name_prefix) const {
+    return objects_->list(options_.remote->layer_prefix(store_->timeline_id()) += name_prefix)->size();
+  }
+  size_t objects() const { return objects("") - objects(EditFile::kNamePrefix); }
+  Result<TimelineIndex> uploaded_index() const {
+    return options_.remote->get_index(store_->timeline_id(),
+                                      options_.remote->list()->at(store_->timeline_id()).newest());
+  }
+  void compact_and_upload_upto(size_t end) {
+    flush_upto(end);
+    while (store_->compactor().run_job({Lsn::max()}).value()) {
+    }
+    ASSERT_TRUE(is_ok(store_->remote().upload()));
+  }
 
   const TemporaryDir dir_;
   const std::shared_ptr<MemoryStore> objects_ = std::make_shared<MemoryStore>();
@@ -102,6 +118,7 @@ TEST_F(StoreJobs, TheRateLimitDelaysJobsButNotFlushesReadsOrStop) {
 
 TEST_F(StoreJobs, ReadsStayCorrectAndBoundedUnderADiskBudgetAndSpaceIsReclaimed) {
   options_.disk_budget = std::make_shared<DiskBudget>(100'000);
+  options_.inline_index_bytes = 1000;
   start();
   {
     const std::jthread reader([&](std::stop_token stop) {
@@ -129,6 +146,149 @@ TEST_F(StoreJobs, ReadsStayCorrectAndBoundedUnderADiskBudgetAndSpaceIsReclaimed)
       << weight() << " of " << before;
   EXPECT_TRUE(reads(wal_.size() - 1));
   EXPECT_EQ(reader_->read_all(wal_[100].lsn).error().code, ErrorCode::kLsnTooOld);
+}
+
+TEST_F(StoreJobs, Level0AndTheCutoffAdvanceWhileAnImageJobHangs) {
+  std::atomic<bool> has_begun = false, may_end = false;
+  const TestInterpreter interpreter([&](const Key&, Lsn) -> Result<Bytes> {
+    if (!has_begun.exchange(true)) may_end.wait(false);
+    return fail(ErrorCode::kRedo, "the job must read the records");
+  });
+  options_.remote = nullptr;
+  options_.limits.level0_files = 1;
+  options_.limits.partition_bytes = 64 << 20;
+  const auto store = *TimelineStore::create(dir_.path() / "t", {.start_lsn = Lsn(8), .store = options_});
+  store->set_interpreter(&interpreter);
+  const Key key = Key::slru_block({pg::SlruKind::kClog, 0}, 0);
+  const auto flush = [&](Lsn lsn, const Bytes& record) {
+    const Put put{key, ValueKind::kRecord, true, record};
+    EXPECT_TRUE(store->writer().write(lsn, {&put, 1}) && store->writer().freeze(lsn, {}));
+    EXPECT_TRUE(eventually([&] { return store->index()->compacted_lsn() == lsn; }));
+  };
+  flush(Lsn(16), Bytes(1 << 20));
+  EXPECT_TRUE(eventually([&] { return has_begun.load(); }));
+  flush(Lsn(24), Bytes(5));
+  EXPECT_TRUE(is_ok(store->history().advance_gc_cutoff(Lsn(24), 0)));
+  may_end = true;
+  may_end.notify_all();
+  while (store->compactor().run_job({}).value()) {
+  }
+  EXPECT_EQ(options_.counters->job_errors, 0u);
+  EXPECT_EQ(store->stats().image_layers, 1u);
+  EXPECT_EQ(store->reader().get_versions(key, Lsn(24))->at(0).bytes.size(), 5u);
+}
+
+TEST_F(StoreJobs, TheDebtCountsTheExcessFilesOfLevel0) {
+  options_.scheduler = nullptr;
+  start();
+  for (uint32_t files = 1; files <= 11; ++files) {
+    flush_upto(files + 1);
+    EXPECT_EQ(store_->writer().compaction_debt(), std::max(files, 8u) - 8);
+  }
+  compact_and_upload_upto(20);
+  EXPECT_EQ(store_->writer().compaction_debt(), 0u);
+}
+
+TEST_F(StoreJobs, LiveBlocksAreFollowedWithoutReadingAllSizes) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(300);
+  // While no size changes, the cache gets the interpreter of an empty store, which it must not call.
+  const auto empty = *tenant_->create({TimelineId{{2}}, wal_[0].lsn});
+  const model::ToyReader empty_reader(*empty, model::Bug::kNone, [] { return true; });
+  LiveBlockCache cache;
+  for (size_t i = 1; i < 300; ++i) {
+    const bool changes_size = !wal_[i].changes[0].key.is_block();
+    const uint64_t before = cache.blocks().count(KeyRange::all());
+    const auto shrunk = cache.advance(store_->reader(), changes_size ? *reader_ : empty_reader, wal_[i].lsn);
+    uint64_t blocks = 0;
+    for (const auto& [key, relation] : wal_[i].after) blocks += relation.pages.size();
+    ASSERT_EQ(cache.blocks().count(KeyRange::all()), blocks);
+    ASSERT_EQ(shrunk->size(), i == 1 || blocks < before);
+  }
+}
+
+TEST_F(StoreJobs, ALeaseOvertakesAnUploadOfLayersAndSurvivesIt) {
+  options_.scheduler = nullptr;
+  start();
+  compact_and_upload_upto(10);
+  flush_upto(20);
+  const std::vector<LsnAndTime> leases{{wal_[5].lsn, 99}};
+  objects_->before = [&](MemoryStore::Operation operation, std::string_view key) {
+    if (operation != MemoryStore::Operation::kPut || !key.contains("/layers/")) return Status();
+    EXPECT_TRUE(is_ok(store_->history().lease(leases[0])));
+    EXPECT_EQ(uploaded_index()->leases, leases);
+    EXPECT_LT(uploaded_index()->version, store_->index()->version);
+    EXPECT_EQ(store_->remote().remote_consistent_lsn(), wal_[9].lsn);
+    return Status();
+  };
+  EXPECT_TRUE(is_ok(store_->remote().upload()));
+  objects_->before = nullptr;
+  EXPECT_EQ(uploaded_index()->leases, leases);
+  EXPECT_EQ(uploaded_index()->disk_consistent_lsn, wal_[19].lsn);
+}
+
+TEST_F(StoreJobs, EditFilesAreCopiedOnceAndRemovedWhenUnlisted) {
+  options_.scheduler = nullptr;
+  options_.inline_index_bytes = 300;
+  start();
+  const TimelineId id = store_->timeline_id();
+  WarmCopy copy(real_disk(), dir_.path() / "copy");
+  std::atomic<size_t> puts = 0, gets = 0;
+  objects_->before = [&](MemoryStore::Operation operation, std::string_view key) {
+    puts += operation == MemoryStore::Operation::kPut && key.contains(EditFile::kNamePrefix);
+    gets += operation == MemoryStore::Operation::kGet && key.contains(EditFile::kNamePrefix);
+    return Status();
+  };
+  for (uint64_t end = 20, bytes = 0; end < 300; end += 20) {
+    compact_and_upload_upto(end);
+    ASSERT_TRUE(is_ok(copy.download({4096, {{id, {store_->index()->version, {}}}}}, *options_.remote, 1 << 20, bytes)));
+    for (const auto& dir : {copy.timeline_dir(id), dir_.path() / "timelines" / to_string(id)}) {
+      IndexFiles files;
+      ASSERT_EQ(read_index(*real_disk(), dir, &files), *store_->index());
+      ASSERT_EQ(real_disk()->list_dir(dir)->size(), files.edit_files.size() + 1);
+    }
+  }
+  objects_->before = nullptr;
+  EXPECT_EQ(gets.load(), puts.load());
+  EXPECT_LT(objects(EditFile::kNamePrefix), puts.load());
+  EXPECT_EQ(fsck(*options_.remote)->unreferenced_layers, 0u);
+}
+
+TEST_F(StoreJobs, ALostEditFileIsReportedAndRepaired) {
+  options_.scheduler = nullptr;
+  options_.inline_index_bytes = 300;
+  start();
+  compact_and_upload_upto(50);
+  const TimelineId id = store_->timeline_id();
+  const IndexVersion damaged = store_->index()->version;
+  ASSERT_TRUE(is_ok(remove_objects(*objects_, options_.remote->layer_prefix(id) + "edits.")));
+  EXPECT_TRUE(fsck(*options_.remote)->problems.at(0).contains("is missing or damaged"));
+  ASSERT_TRUE(is_ok(store_->remote().repair(options_.remote->index_key(id, damaged))));
+  EXPECT_TRUE(fsck(*options_.remote)->problems.empty());
+  EXPECT_EQ(options_.remote->get_index(id, damaged).error().code, ErrorCode::kNotFound);
+
+  const TimelineIndex expected = *store_->index();
+  ASSERT_TRUE(
+      remove_edit_files(*real_disk(), dir_.path() / "timelines" / to_string(id), [](const auto&) { return false; }));
+  restart();
+  EXPECT_EQ(store_, nullptr);
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::AttachMode::kOnlyIfOwner)));
+  EXPECT_EQ(*tenant_->members()[0].store->index(), expected);
+}
+
+TEST_F(StoreJobs, APromotionCopiesSeveralLayersAtOnce) {
+  const auto copies = std::make_shared<std::atomic<int>>(0);
+  objects_->before = [copies](MemoryStore::Operation operation, std::string_view key) {
+    if (operation != MemoryStore::Operation::kPut || !key.contains("/layers/02")) return Status();
+    ++*copies;
+    EXPECT_TRUE(eventually([&] { return *copies >= 3; }));
+    return Status();
+  };
+  start();
+  for (const size_t end : {10, 20, 30}) flush_upto(end);
+  EXPECT_TRUE(is_ok(tenant_->promote(branch(2)->timeline_id(), [] {})));
+  EXPECT_EQ(*copies, 3);
 }
 
 TEST_F(StoreJobs, LocalDamageIsRepairedAndFsckReportsRemoteDamage) {

@@ -26,11 +26,12 @@ struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 // Thresholds for compaction jobs. Flushes write "level 0" files, and compaction moves their data into key partitions,
 // each of which has delta and image layers. When no compaction is pending, a read searches at most level0_files - 1 +
 // max_deltas + 1 files of a timeline. While compaction lags, it searches at most level0_files_max + 2 * max_deltas + 1.
-// A large timeline may have further deltas (allowed_deltas() in compaction/compaction_picker.h).
+// A large timeline may have further deltas (allowed_deltas() in compaction/compaction_rules.h).
 struct CompactionLimits {
-  size_t level0_files = 4;      // level 0 is compacted into the partitions when it has this many files
-  size_t level0_files_max = 9;  // flushes wait while level 0 has this many files
-  size_t max_deltas = 4;        // more deltas than this above a partition's newest image are merged
+  size_t level0_files = 4;       // level 0 is compacted into the partitions when it has this many files
+  size_t level0_files_slow = 8;  // writers are slowed by each file that level 0 has beyond this
+  size_t level0_files_max = 20;  // flushes wait while level 0 has this many files
+  size_t max_deltas = 4;         // more deltas than this above a partition's newest image are merged
   // The target size of a key partition and of a layer file. A partition is split when its share of one layer (a
   // LayoutEntry) reaches twice this size.
   uint64_t partition_bytes = 64 << 20;
@@ -43,6 +44,10 @@ struct CompactionLimits {
   // A branch gets its own image layers, so that reads no longer search its ancestors, once the number of deep reads
   // reaches both this value and the branch's number of blocks.
   uint64_t deep_reads = 1024;
+  size_t parallel_jobs = 16;  // the most background jobs of one timeline at a time
+  // An idle timeline with fewer partitions and forks than this frees what it knows about due jobs, and computes it
+  // again later.
+  size_t remembered_items = 4096;
 };
 
 // Totals over all stores that share this object.
@@ -51,6 +56,8 @@ struct StoreCounters {
   std::array<std::atomic<uint64_t>, 33> reads_by_files{};
   // The total sizes of the layer files that were written by flushes, written by compaction, and uploaded.
   std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};
+  std::atomic<uint64_t> index_bytes{0};  // The total size of the indexes and edit files that changes wrote to the disk.
+  std::atomic<uint64_t> examined_partitions{0};  // How often a partition was examined in order to choose a job.
   std::atomic<uint64_t> jobs{0}, job_errors{0}, upload_errors{0};
 };
 
@@ -61,6 +68,7 @@ struct StoreOptions {
   size_t max_frozen_layers = 4;  // freeze() waits while this many layers are not flushed yet
   // Layer files are downloaded from the object store in pieces of this size.
   uint64_t extent_bytes = 256 << 10;
+  uint64_t inline_index_bytes = 128 << 10;  // Partitions or edits beyond this size move from the index to an edit file.
   CompactionLimits limits;
   size_t ancestors_per_group = 32;  // the size of an AncestorGroup, from 1 to 32
   std::shared_ptr<BlockCache> block_cache;

@@ -5,9 +5,13 @@
 // are truncated at the branch point.
 
 #include "pageserver/layer/store.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::layer {
 namespace {
+
+constexpr size_t kConcurrentCopies = 16;
+using AdoptedFiles = std::unordered_map<uint64_t, std::shared_ptr<const LayerFile>>;  // by their new ids
 
 // The part of one ancestor that a branch sees.
 struct AncestorView {
@@ -20,27 +24,32 @@ struct AncestorView {
 // Links or copies the ancestor's layer files into the branch under new layer ids, and adds them to `files`. The ids are
 // new in each attempt, because the files of an earlier, failed promotion may still be removed later, and that removal
 // must not hit these files.
-Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, LayerMap::Files& files,
+Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, AdoptedFiles& files,
                     const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
-  for (const LayerDesc& layer : ancestor.layout.layers()) {
-    if (canceled) return fail(ErrorCode::kCanceled, "promotion was canceled because the timeline is stopping");
+  std::vector<LayerDesc> layers = ancestor.layout.layers();
+  for (LayerDesc& layer : layers) {
     const uint64_t id = ids[layer.identity()] = new_layer_id(layer_context.random());
-    const auto& file = files[id] = ancestor.map->files.at(layer.identity());
-    HELIUM_TRY(file->bytes().link_or_copy_to(layer_context, layer_name(layer.range, id)));
+    files[id] = ancestor.map->files.at(layer.identity());
+    layer.id = id;
   }
+  HELIUM_TRY(for_each_concurrently(
+      layers.size(), layer_context.is_single_threaded ? 1 : kConcurrentCopies, [&](size_t i) -> Status {
+        if (canceled) return fail(ErrorCode::kCanceled, "promotion was canceled because the timeline is stopping");
+        return files.at(layers[i].id)->bytes().link_or_copy_to(layer_context, layer_name(layers[i]));
+      }));
   const auto rename = [&](std::vector<LayoutEntry>& stack) {
     for (LayoutEntry& entry : stack) {
       if (entry.layer) entry.layer->id = ids.at(entry.layer->identity());
     }
   };
   rename(ancestor.layout.level0);
-  for (KeyPartition& partition : ancestor.layout.partitions) rename(partition.stack);
+  for (size_t i = 0; i < ancestor.layout.partitions.size(); ++i) rename(ancestor.layout.partitions.edit(i).stack);
   return {};
 }
 
-Layout merged_layout(const LayerMap& own, const std::vector<AncestorView>& ancestors, LayerMap::Files files) {
-  files.insert(own.files.begin(), own.files.end());
+Layout merged_layout(const LayerMap& own, const std::vector<AncestorView>& ancestors, AdoptedFiles files) {
+  for (const auto& file : own.files) files.insert(file);
   Layout merged = own.index.layout;
   for (const AncestorView& view : ancestors) {
     merged.insert_ancestor_layout(view.layout, [&](const LayoutEntry& entry, const Key& key) {
@@ -115,7 +124,7 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
     lineage.push_back({ancestor_store->state_->map(), upto_lsn, ancestor_store->history_.branch_points()});
     upto_lsn = std::min(upto_lsn, ancestor_store->start_lsn_);
   }
-  LayerMap::Files files;
+  AdoptedFiles files;
   for (AncestorView& view : lineage) HELIUM_TRY(adopt_layers(view, *state_->layer_context(), files, stopping_));
   HELIUM_TRY(options_.disk->sync_dir(state_->layer_context()->dir));
   // Merge the layouts once and discard the result, only to download the parts of the layer files' indexes that the

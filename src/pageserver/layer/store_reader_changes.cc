@@ -17,7 +17,7 @@ class ChangeScan {
     HELIUM_TRY(scan_memory(*snapshot.open, at));
     for (const auto& layer : snapshot.frozen) HELIUM_TRY(scan_memory(*layer, at));
     HELIUM_TRY(scan_stack(*snapshot.map, index.layout.level0, at));
-    const std::vector<KeyPartition>& partitions = index.layout.partitions;
+    const Partitions& partitions = index.layout.partitions;
     for (size_t i = index.layout.partition_of(query_.keys.start);
          i < partitions.size() && partitions[i].keys.start < query_.keys.end; ++i) {
       HELIUM_TRY(scan_stack(*snapshot.map, partitions[i].stack, at));

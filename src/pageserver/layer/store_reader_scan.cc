@@ -135,7 +135,7 @@ struct ScanCursors {
     for (const auto& layer : snapshot.frozen)
       HELIUM_TRY(add(std::make_unique<MemScanCursor>(layer, range.end, max_lsn), range.start));
     HELIUM_TRY(add(*snapshot.map, index.layout.level0, range, max_lsn));
-    const std::vector<KeyPartition>& partitions = index.layout.partitions;
+    const Partitions& partitions = index.layout.partitions;
     for (size_t c = index.layout.partition_of(range.start);
          c < partitions.size() && partitions[c].keys.start < range.end; ++c) {
       HELIUM_ASSIGN(const bool has_image, add(*snapshot.map, partitions[c].stack, range, max_lsn));

@@ -5,16 +5,23 @@
 #include "pageserver/layer/remote/remote_tenant.h"
 
 namespace helium::layer {
+namespace {
+thread_local const StoreState::Pin* current_pin = nullptr;
+}  // namespace
 
-Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir) {
-  HELIUM_ASSIGN(const Bytes bytes, disk.read_all(dir / "index"));
-  Result<TimelineIndex> index = decode_timeline_index(bytes);
-  if (!index) return fail(std::move(index).error().context("read '" + (dir / "index").string() + "'"));
-  return index;
+StoreState::Pin::Pin(const StoreState& state, std::shared_ptr<const LayerMap> map)
+    : state_(state),
+      snapshot_(std::make_shared<StoreSnapshot>(StoreSnapshot{std::make_shared<MemLayer>(), {}, std::move(map)})) {
+  CHECK(current_pin == nullptr);
+  current_pin = this;
 }
 
+StoreState::Pin::~Pin() { current_pin = nullptr; }
+
 StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline)
-    : index_path_(dir / "index"),
+    : dir_(dir),
+      inline_index_bytes_(options.inline_index_bytes),
+      counters_(options.counters),
       clock_(options.clock),
       layer_context_(std::make_shared<LayerContext>(
           LayerContext{options.disk, dir / "layers", options.block_cache, options.disk_budget,
@@ -26,7 +33,7 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
                                                      TimelineIndex index) {
   std::unique_ptr<StoreState> state(new StoreState(dir, options, index.timeline_id));
   const MutexLock publish_lock(state->publish_mutex_);
-  HELIUM_ASSIGN(LayerMap::Files files, state->open_files(index));
+  HELIUM_ASSIGN(LayerFiles files, state->open_files(index));
   const MutexLock snapshot_lock(state->snapshot_mutex_);
   state->snapshot_ = std::make_shared<const StoreSnapshot>(
       StoreSnapshot{std::make_shared<MemLayer>(),
@@ -38,7 +45,7 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
 // A layer that the index does not list was either left by a crash, or belongs to a newer index that was replaced by an
 // older copy and may be restored. It is therefore removed only if all layers of the index are present and the index's
 // disk_consistent_lsn has reached that layer's end LSN.
-Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
+Result<LayerFiles> StoreState::open_files(const TimelineIndex& index) {
   Disk& disk = *layer_context_->disk;
   if (!disk.exists(layer_context_->dir)) HELIUM_TRY(disk.make_dirs(layer_context_->dir));
   HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_dir(layer_context_->dir));
@@ -47,7 +54,7 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   std::map<std::string, uint64_t> sizes;
   for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
 
-  LayerMap::Files files;
+  std::map<uint64_t, std::shared_ptr<const LayerFile>> files;
   bool has_all_layers = true;
   for (const LayerDesc& layer : index.layout.layers()) {
     const auto found = sizes.extract(layer_name(layer));
@@ -74,11 +81,15 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
   // previous index references files that are about to be removed, and because without an object store we report this
   // index as durable.
-  if (!leftovers_.empty() || !layer_context_->store)
-    HELIUM_TRY(disk.sync_dir(std::filesystem::path(index_path_).parent_path()));
+  if (!leftovers_.empty() || !layer_context_->store) HELIUM_TRY(disk.sync_dir(dir_));
   branch_point_lsn_ = index.branch_point_lsn();
   remove_leftovers(index.disk_consistent_lsn);
-  return files;
+  index.layout.for_each_entry([&](const LayoutEntry& entry) REQUIRES(publish_mutex_) {
+    if (entry.layer) ++entry_counts_[entry.layer->identity()];
+  });
+  LayerFiles sorted;
+  for (const auto& file : files) sorted.push_back(file);
+  return sorted;
 }
 
 void StoreState::remove_leftovers(Lsn upto) {
@@ -92,6 +103,7 @@ void StoreState::remove_leftovers(Lsn upto) {
 }
 
 std::shared_ptr<const StoreSnapshot> StoreState::snapshot() const {
+  if (current_pin != nullptr && &current_pin->state_ == this) return current_pin->snapshot_;
   const MutexLock lock(snapshot_mutex_);
   return snapshot_;
 }
@@ -111,29 +123,23 @@ void StoreState::freeze_open_layer() {
 }
 
 Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed) {
+  CHECK(current_pin == nullptr);
   const MutexLock lock(publish_mutex_);
   if (is_closed_) return fail(ErrorCode::kCanceled, "the timeline is closed");
   const std::shared_ptr<const LayerMap> previous = map();
-  auto next = std::make_shared<LayerMap>(LayerMap{previous->index, {}});
+  auto next = std::make_shared<LayerMap>(*previous);
   TimelineIndex& index = next->index;
   change(index);
   if (generation_ != 0 || !layer_context_->store)
     index.version = {std::max(generation_, index.version.generation), index.version.sequence + 1};
   add_sample(index.samples, {index.disk_consistent_lsn, clock_()});
-  HELIUM_TRY(index.layout.check(index.disk_consistent_lsn));
-  HELIUM_TRY(layer_context_->disk->replace_file(index_path_, encode_timeline_index(index)));
+  HELIUM_TRY(index.layout.check_changes(index.disk_consistent_lsn, previous->index.layout,
+                                        previous->index.disk_consistent_lsn));
+  HELIUM_TRY(write_next_index(index));
   for (const LayerDesc& layer : std::exchange(maybe_referenced_, {})) leftovers_.push_back(layer);
   remove_leftovers(index.disk_consistent_lsn);
 
-  for (const LayerDesc& layer : index.layout.layers()) {
-    const auto existing = previous->files.find(layer.identity());
-    next->files[layer.identity()] = existing != previous->files.end()
-                                        ? existing->second
-                                        : std::make_shared<const LayerFile>(layer_context_, layer, true);
-  }
-  for (const auto& [identity, file] : previous->files) {
-    if (!next->files.contains(identity)) file->bytes().retire();
-  }
+  update_files(*previous, *next);
   change_snapshot([&](StoreSnapshot& snapshot) {
     snapshot.map = next;
     if (flushed == nullptr) return;
@@ -142,6 +148,42 @@ Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, co
   });
   on_published();
   return {};
+}
+
+Status StoreState::write_next_index(const TimelineIndex& index) {
+  IndexEncoder encoder = encoder_;
+  const IndexFiles files = encoder.encode(index, inline_index_bytes_, layer_context_->random);
+  const Status written = write_index(*layer_context_->disk, dir_, files);
+  const bool has_new_base = encoder.files().size() != encoder_.files().size() + files.edit_files.size();
+  may_have_unlisted_edit_files_ |= !written || has_new_base;
+  HELIUM_TRY(written);
+  encoder_ = std::move(encoder);
+  counters_->index_bytes += files.index.size() + (files.edit_files.empty() ? 0 : encoder_.files().back().size);
+  if (!may_have_unlisted_edit_files_) return {};
+  std::set<std::string> listed;
+  for (const EditFile& file : encoder_.files()) listed.insert(file.name());
+  may_have_unlisted_edit_files_ =
+      !remove_edit_files(*layer_context_->disk, dir_, [&](const std::string& name) { return listed.contains(name); });
+  return {};
+}
+
+void StoreState::update_files(const LayerMap& previous, LayerMap& next) {
+  std::map<uint64_t, const LayerDesc*> changed;
+  next.index.layout.for_each_changed_entry(previous.index.layout,
+                                           [&](const LayoutEntry& entry, int sign) REQUIRES(publish_mutex_) {
+                                             entry_counts_[entry.layer->identity()] += sign;
+                                             changed[entry.layer->identity()] = &*entry.layer;
+                                           });
+  for (const auto& [identity, layer] : changed) {
+    if (entry_counts_[identity] == 0) {
+      entry_counts_.erase(identity);
+      next.files.at(identity)->bytes().retire();
+      next.files.erase(next.files.position_of(identity));
+    } else if (!next.files.contains(identity)) {
+      next.files.insert(next.files.position_of(identity),
+                        {identity, std::make_shared<const LayerFile>(layer_context_, *layer, true)});
+    }
+  }
 }
 
 bool StoreState::may_be_on_disk(const Status& published) {

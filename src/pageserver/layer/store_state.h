@@ -11,6 +11,8 @@
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/files/mem_layer.h"
 #include "pageserver/layer/store_options.h"
+#include "pageserver/layer/files/local_index.h"
+#include <unordered_map>
 
 namespace helium::layer {
 
@@ -25,11 +27,22 @@ struct StoreSnapshot {
 // declared complete (StoreWriter::settle()), which happens just before a freeze. For that reason it is never cached.
 inline bool is_writable_after_settle(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
 
-// Reads and decodes <dir>/index. Errors: kNotFound, and those of the disk and of decode_timeline_index().
-Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir);
-
 class StoreState {
  public:
+  // While a Pin exists, the current thread sees `map` as the whole store, including its retention. It must read only
+  // flushed LSNs, and must not publish. Pins cannot be nested.
+  class Pin {
+   public:
+    Pin(const StoreState& state, std::shared_ptr<const LayerMap> map);
+    ~Pin();
+    Pin(const Pin&) = delete;
+
+   private:
+    friend class StoreState;
+    const StoreState& state_;
+    const std::shared_ptr<const StoreSnapshot> snapshot_;
+  };
+
   // Compares the directory with the index. Logs missing files, and removes crash leftovers that cannot be needed.
   static Result<std::unique_ptr<StoreState>> open(const std::filesystem::path& dir, const StoreOptions& options,
                                                   TimelineIndex index);
@@ -68,17 +81,25 @@ class StoreState {
 
  private:
   StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline);
-  Result<LayerMap::Files> open_files(const TimelineIndex& index) REQUIRES(publish_mutex_);
+  Result<LayerFiles> open_files(const TimelineIndex& index) REQUIRES(publish_mutex_);
+  Status write_next_index(const TimelineIndex& index) REQUIRES(publish_mutex_);
+  // Opens the layers that `next` has gained since `previous`, and retires those that it has lost.
+  void update_files(const LayerMap& previous, LayerMap& next) REQUIRES(publish_mutex_);
   void change_snapshot(const std::function<void(StoreSnapshot&)>& change);
   void remove_leftovers(Lsn upto) REQUIRES(publish_mutex_);
 
-  const std::string index_path_;
+  const std::string dir_;
+  const uint64_t inline_index_bytes_;
+  const std::shared_ptr<StoreCounters> counters_;
   const std::function<UnixSeconds()> clock_;
   const std::shared_ptr<const LayerContext> layer_context_;
   std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
   Mutex publish_mutex_;
+  IndexEncoder encoder_ GUARDED_BY(publish_mutex_);
+  bool may_have_unlisted_edit_files_ GUARDED_BY(publish_mutex_) = true;
+  std::unordered_map<uint64_t, int64_t> entry_counts_ GUARDED_BY(publish_mutex_);  // by LayerDesc::identity()
   // Layer files that an earlier run of the process left in the directory, and that the index does not list.
   std::vector<LayerDesc> leftovers_ GUARDED_BY(publish_mutex_);
   std::vector<LayerDesc> maybe_referenced_

@@ -129,18 +129,22 @@ Status StoreWriter::flush_and_wait() {
   return {};
 }
 
-// Returns true if flushes must wait until compaction has reduced the number of level 0 files. This bounds the cost of
-// reads when WAL arrives faster than jobs run. Flushes do not wait if the last level 0 compaction failed or the
-// timeline is archived.
-bool StoreWriter::is_stalled_by_compaction() const {
+// Returns the number of level 0 files, or 0 if the last level 0 compaction failed or the timeline runs no jobs.
+size_t StoreWriter::files_awaiting_compaction() const {
   const std::shared_ptr<const LayerMap> map = state_.map();
-  const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
-  return level0.size() >= options_.limits.level0_files_max && compactor_.interpreter() != nullptr &&
-         !compactor_.level0_job_failed() && !map->index.is_archived();
+  const bool can_compact =
+      compactor_.interpreter() != nullptr && !compactor_.level0_job_failed() && !map->index.is_archived();
+  return can_compact ? map->index.layout.level0.size() : 0;
+}
+
+uint32_t StoreWriter::compaction_debt() const {
+  const size_t allowed = options_.limits.level0_files_slow;
+  return static_cast<uint32_t>(std::max(files_awaiting_compaction(), allowed) - allowed);
 }
 
 Result<NextStep> StoreWriter::flush_step() {
-  if (is_stalled_by_compaction()) return NextStep::kLater;
+  // Waiting bounds the cost of reads if the writer ignores compaction_debt().
+  if (files_awaiting_compaction() >= options_.limits.level0_files_max) return NextStep::kLater;
   HELIUM_ASSIGN(const bool flushed, flush_oldest());
   return flushed ? NextStep::kImmediately : NextStep::kWhenWoken;
 }

@@ -60,6 +60,10 @@ class StoreWriter {
   // Errors: kInvalid if last_record_lsn is before an earlier write or freeze. kCanceled after stop().
   Status freeze(Lsn last_record_lsn, Bytes metadata);
   bool freeze_would_wait() const;
+  // Returns the number of level 0 files beyond CompactionLimits::level0_files_slow. The source of the WAL should slow
+  // down in proportion, so that flushes never have to wait. It is 0 if waiting would not help, for example while the
+  // level 0 job fails.
+  uint32_t compaction_debt() const;
 
   // Flushes all layers that were frozen before this call. It does not freeze the open layer. After an error, the
   // background flush keeps retrying.
@@ -96,7 +100,7 @@ class StoreWriter {
   void stop();
 
   Status check_importable() const;
-  bool is_stalled_by_compaction() const;
+  size_t files_awaiting_compaction() const;
   Result<NextStep> flush_step();
   Result<bool> flush_oldest();  // returns false if the queue was empty
   Status flush(FlushItem& item) REQUIRES(flush_mutex_);

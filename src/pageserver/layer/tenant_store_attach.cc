@@ -203,7 +203,9 @@ Status TenantStore::download_newer_indexes(const Listing& listing, const WarmCop
     NewerIndex& each = newer[i];
     std::optional<TimelineIndex> copied = warm != nullptr ? warm->index(each.id, each.version) : std::nullopt;
     each.is_in_warm_copy = copied.has_value();
-    each.index = copied ? std::move(*copied) : options_.remote->get_index(each.id, each.version);
+    each.index =
+        copied ? std::move(*copied)
+               : options_.remote->get_index(each.id, each.version, nullptr, options_.scheduler ? kAttachThreads : 1);
     if (each.index) return {};
     const ErrorCode code = each.index.error().code;
     const bool is_unreadable =

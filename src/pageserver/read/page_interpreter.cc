@@ -6,12 +6,14 @@ namespace helium::pageserver {
 using layer::Key;
 using layer::KeyRange;
 
-Result<layer::LiveBlocks> PageInterpreter::live_blocks(Lsn at) const {
-  HELIUM_ASSIGN(const auto segments, reader_.list_slru(at));
-  HELIUM_ASSIGN(const auto forks, reader_.list_all_rels(at));
+Result<layer::LiveBlocks> PageInterpreter::live_blocks(const KeyRange& sizes, Lsn at) const {
   layer::LiveBlocks live;
-  for (const PageReader::SlruSegmentSize& each : segments)
-    live.add({Key::slru_block(each.segment, 0), Key::slru_block(each.segment, each.npages)});
+  if (sizes.overlaps(KeyRange::all_of(layer::KeyKind::kSlruSize))) {
+    HELIUM_ASSIGN(const auto segments, reader_.list_slru(at));
+    for (const PageReader::SlruSegmentSize& each : segments)
+      live.add({Key::slru_block(each.segment, 0), Key::slru_block(each.segment, each.npages)});
+  }
+  HELIUM_ASSIGN(const auto forks, reader_.list_rels(sizes.intersect(KeyRange::all_of(layer::KeyKind::kRelSize)), at));
   for (const PageReader::RelFork& fork : forks) live.add(KeyRange::rel_blocks(fork.rel, 0, fork.size.nblocks));
   return live;
 }

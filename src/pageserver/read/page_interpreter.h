@@ -16,7 +16,7 @@ class PageInterpreter final : public layer::Interpreter {
   bool is_ready() const override { return is_ancestor_ready_(); }
   Result<Bytes> page(const layer::Key& key, Lsn at) const override { return reader_.reconstruct_page(key, at); }
   bool can_replace_by_image(const layer::Key& key, ByteView record) const override;
-  Result<layer::LiveBlocks> live_blocks(Lsn at) const override;
+  Result<layer::LiveBlocks> live_blocks(const layer::KeyRange& sizes, Lsn at) const override;
   Result<std::vector<layer::RetainedPoint>> copy_source_points(const layer::RetainedPoint& point) const override;
 
  private:

@@ -67,6 +67,8 @@ class PageReader {
   };
   // Lists every fork of every relation of a database, in ascending order.
   Result<std::vector<RelFork>> list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const;
+  // Lists the forks whose size keys are in the range, which must have no other kind of key.
+  Result<std::vector<RelFork>> list_rels(const layer::KeyRange& sizes, Lsn at) const;
   // Lists the forks of all databases and tablespaces.
   Result<std::vector<RelFork>> list_all_rels(Lsn at) const;
   struct SlruSegmentSize {
@@ -121,7 +123,6 @@ class PageReader {
   Status redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg::SlruSegment& segment, uint32_t page_in_segment,
                    MutableByteView page) const;
   Result<bool> hints_logged_at(Lsn lsn) const;
-  Result<std::vector<RelFork>> list_rels(const layer::KeyRange& sizes, Lsn at) const;
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const int pg_version_;

@@ -5,12 +5,6 @@
 #include "pageserver/layer/compaction/version_filter.h"
 
 namespace helium::layer {
-namespace {
-
-LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys) {
-  return {entries.front().covers.kind, keys,
-          LsnRange(entries.front().covers.lsns.start(), entries.back().covers.lsns.end())};
-}
 
 struct MergeInput {
   LayerCursor cursor;
@@ -29,12 +23,29 @@ struct MergeInput {
   }
 };
 
-std::optional<Key> lowest_key(const std::vector<MergeInput>& inputs) {
+namespace {
+
+LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys) {
+  return {entries.front().covers.kind, keys,
+          LsnRange(entries.front().covers.lsns.start(), entries.back().covers.lsns.end())};
+}
+
+std::optional<Key> lowest_key(const std::vector<MergeInput>& inputs, const Key& end) {
   std::optional<Key> lowest;
   for (const MergeInput& input : inputs) {
-    if (input.has_more() && (!lowest || input.key() < *lowest)) lowest = input.key();
+    if (input.has_more() && input.key() < lowest.value_or(end)) lowest = input.key();
   }
   return lowest;
+}
+
+// Returns the keys of the sizes that determine which keys of a partition exist.
+KeyRange size_keys_for(const KeyRange& partition) {
+  const KeyRange rel_sizes = KeyRange::all_of(KeyKind::kRelSize);
+  if (partition.start.kind() == KeyKind::kRelBlock)
+    return {Key::rel_size(partition.start.rel()),
+            partition.end.kind() == KeyKind::kRelBlock ? Key::rel_size(partition.end.rel()).next() : rel_sizes.end};
+  if (partition.start.is_block()) return KeyRange::all_of(KeyKind::kSlruSize);
+  return partition.overlaps(KeyRange::all_of(KeyKind::kRelZeroRange)) ? rel_sizes : KeyRange();
 }
 
 }  // namespace
@@ -69,49 +80,52 @@ uint64_t CompactionJob::split_weight(uint64_t total_weight) const {
   return parts < 2 ? 3 * context_.limits.partition_bytes : total_weight / parts + 1;
 }
 
-Result<std::vector<KeyPartition>> CompactionJob::run() {
+Status CompactionJob::run() {
   if (job_.kind == JobSpec::Kind::kLevel0) HELIUM_TRY(write_level0());
   for (const StackPart& part : job_.parts) {
-    current_partition_ = index_.layout.partitions[part.partition].keys.start;
+    current_partition_ = index_.layout.partitions[part.partition].keys;
     if (job_.kind == JobSpec::Kind::kImage) HELIUM_TRY(write_image(index_.layout.partitions[part.partition]));
     if (job_.kind == JobSpec::Kind::kMerge) HELIUM_TRY(write_merged(part));
   }
-  HELIUM_TRY(output_.finish());
+  return output_.finish();
+}
 
-  Layout layout = index_.layout;
-  for (auto part = job_.parts.rbegin(); part != job_.parts.rend(); ++part) {
-    std::vector<LayoutEntry>& stack = layout.partitions[part->partition].stack;
-    stack.erase(stack.begin() + static_cast<ptrdiff_t>(part->begin), stack.begin() + static_cast<ptrdiff_t>(part->end));
+Partitions CompactionJob::apply_to(const LayerMap& current) const {
+  const Layout::FractionBefore fraction = [&](const LayoutEntry& entry, const Key& key) {
+    const auto file = current.files.contains(entry.layer->identity())
+                          ? current.file_of(entry)
+                          : std::make_shared<const LayerFile>(context_.layer_context, *entry.layer, true);
+    return fraction_before(*file, entry.covers.keys, key);
+  };
+  Layout layout = current.index.layout;
+  for (const StackPart& part : job_.parts) {
+    for (const LayoutEntry& entry : entries_of(index_.layout, part)) layout.remove_pieces(entry.covers);
   }
-  for (const Key& key : output_.splits()) split(layout, key);
-  for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
+  for (const Key& key : output_.splits()) layout.split(key, fraction);
+  for (const LayoutEntry& entry : output_.entries()) {
+    // Empty partitions may have been joined meanwhile, and a stack cannot have two deltas with the same LSNs.
+    layout.split(index_.layout.partitions[index_.layout.partition_of(entry.covers.keys.start)].keys.start, fraction);
+    layout.insert_pieces(entry, fraction);
+  }
   // Give each heavily modified block a key partition of its own. A partition gets a new image layer only when its
   // deltas are larger than that image would be. On a branch, the block could otherwise share a partition with a
   // terabyte of the ancestor's data, so its deltas would be merged again and again without ever being replaced by an
   // image.
   for (const Key& key : output_.hot_keys()) {
-    split(layout, key);
-    split(layout, key.next());
+    layout.split(key, fraction);
+    layout.split(key.next(), fraction);
   }
-  layout.merge_empty_partitions();
+  layout.merge_empty_partitions(current.index.layout);
   return std::move(layout.partitions);
-}
-
-void CompactionJob::split(Layout& layout, const Key& key) const {
-  layout.split(key, [&](const LayoutEntry& entry, const Key&) {
-    const auto existing = context_.map.files.find(entry.layer->identity());
-    const auto file = existing != context_.map.files.end()
-                          ? existing->second
-                          : std::make_shared<const LayerFile>(context_.layer_context, *entry.layer, true);
-    return fraction_before(*file, entry.covers.keys, key);
-  });
 }
 
 Status CompactionJob::write_level0() {
   const auto inputs = std::span(index_.layout.level0).first(job_.level0_files);
-  for (const KeyPartition& partition : index_.layout.partitions) {
+  HELIUM_ASSIGN(std::vector<MergeInput> cursors, open(inputs));
+  while (const std::optional<Key> key = lowest_key(cursors, Key::max())) {
+    const KeyPartition& partition = index_.layout.partitions[index_.layout.partition_of(*key)];
     output_.begin(range_over(inputs, partition.keys), context_.limits.partition_bytes);
-    HELIUM_TRY(copy(inputs, partition.keys, Lsn::max()));
+    HELIUM_TRY(copy(cursors, partition.keys.end, Lsn::max()));
     HELIUM_TRY(output_.end());
   }
   return {};
@@ -122,23 +136,27 @@ Status CompactionJob::write_merged(const StackPart& part) {
   const auto inputs = entries_of(index_.layout, part);
   output_.begin(range_over(inputs, partition.keys), split_weight(weight_of(inputs)),
                 count_points_needing(partition, part.begin, index_.retention));
-  HELIUM_TRY(copy(inputs, partition.keys, partition.shadowed_from(part.end - 1)));
+  HELIUM_ASSIGN(std::vector<MergeInput> cursors, open(inputs));
+  HELIUM_TRY(copy(cursors, partition.keys.end, partition.shadowed_from(part.end - 1)));
   return output_.end();
 }
 
-// The inputs are ordered by LSN, so the versions of a key ascend from one input to the next.
-Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange& keys, Lsn shadowed_from) {
+Result<std::vector<MergeInput>> CompactionJob::open(std::span<const LayoutEntry> entries) {
   std::vector<MergeInput> inputs;
   for (const LayoutEntry& entry : entries) {
-    const LayerRange covers{entry.covers.kind, entry.covers.keys.intersect(keys), entry.covers.lsns};
-    if (covers.keys.empty()) continue;
-    inputs.push_back({LayerCursor(context_.map.file_of(entry), Caching::kBypass), covers, ++input_count_});
-    HELIUM_TRY(inputs.back().cursor.seek({covers.keys.start, Lsn()}));
+    inputs.push_back({LayerCursor(context_.map.file_of(entry), Caching::kBypass), entry.covers, ++input_count_});
+    HELIUM_TRY(inputs.back().cursor.seek({entry.covers.keys.start, Lsn()}));
   }
+  return inputs;
+}
+
+// Copies the keys before `end`. The inputs are ordered by LSN, so the versions of a key ascend from one input to the
+// next.
+Status CompactionJob::copy(std::vector<MergeInput>& inputs, const Key& end, Lsn shadowed_from) {
   VersionFilter filter({index_.retention, &context_.interpreter, context_.limits.max_chain_records,
-                        entries.back().covers.last_lsn(), shadowed_from},
+                        inputs.back().covers.last_lsn(), shadowed_from},
                        output_);
-  while (const std::optional<Key> key = lowest_key(inputs)) {
+  while (const std::optional<Key> key = lowest_key(inputs, end)) {
     for (MergeInput& input : inputs) {
       while (input.has_more() && input.key() == *key) {
         if (const EntryView& entry = input.cursor.entry(); input.covers.may_hold(*key, entry.position.lsn)) {
@@ -157,7 +175,9 @@ Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange&
 // Writes an image layer for the key partition. If the partition has grown too large, the image covers only its first
 // keys. The remaining keys become a separate partition, which a later job handles.
 Status CompactionJob::write_image(const KeyPartition& partition) {
-  const uint64_t blocks = context_.live_blocks->count(partition.keys);
+  HELIUM_ASSIGN(const LiveBlocks live,
+                context_.interpreter.live_blocks(size_keys_for(partition.keys), index_.compacted_lsn()));
+  const uint64_t blocks = live.count(partition.keys);
   const uint64_t max_weight = split_weight(blocks * kPageBytes);
   output_.begin(bounds());
   if (blocks == 0 && partition.keys.start.is_block()) return output_.end();
@@ -165,7 +185,7 @@ Status CompactionJob::write_image(const KeyPartition& partition) {
   std::optional<Key> remainder_start;
   HELIUM_TRY(
       context_.reader.scan_latest(partition.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
-        if (!context_.live_blocks->contains(key)) return true;
+        if (!live.contains(key)) return true;
         if (output_.entry_weight() >= max_weight)
           remainder_start = key;
         else

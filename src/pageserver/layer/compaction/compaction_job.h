@@ -1,5 +1,5 @@
-// CompactionJob executes one compaction job. It reads the input layers, writes new layers and returns the timeline's
-// new key partitions (format/layout.h).
+// CompactionJob executes one compaction job. It reads the input layers, writes new layers and applies its change to the
+// timeline's key partitions (format/layout.h).
 //
 // The output takes effect only when the caller writes an index that references it, so a job can be interrupted at any
 // point. It needs memory for one block per input, plus what LayerWriter and VersionFilter need. Not thread safe.
@@ -13,6 +13,8 @@
 
 namespace helium::layer {
 
+struct MergeInput;
+
 class CompactionJob {
  public:
   struct Context {
@@ -21,15 +23,19 @@ class CompactionJob {
     const std::shared_ptr<const LayerContext>& layer_context;
     const Interpreter& interpreter;
     const CompactionLimits& limits;
-    const LiveBlocks* live_blocks;  // needed for image jobs only
     const std::atomic<bool>& canceled;
   };
   CompactionJob(const Context& context, const JobSpec& job);
 
-  // Runs the job. Errors: those of reading and writing layers, and kCanceled.
-  Result<std::vector<KeyPartition>> run();
+  // Writes the new layers. The calling thread must have pinned Context::map. Errors: those of reading and writing
+  // layers, and kCanceled.
+  Status run();
+  // Returns the partitions of `current` with the job's output in place of its input. Since the job was planned, other
+  // jobs may have added newer deltas to its partitions, or moved their boundaries. It may read the index pages of
+  // layers.
+  Partitions apply_to(const LayerMap& current) const;
   LayerOutput& output() { return output_; }
-  const Key& current_partition() const { return current_partition_; }  // the first key of the partition being processed
+  const KeyRange& current_partition() const { return current_partition_; }  // the partition being processed
 
  private:
   LayerRange bounds() const;
@@ -38,14 +44,14 @@ class CompactionJob {
   Status write_merged(const StackPart& part);
   Status write_image(const KeyPartition& partition);
   Status add_to_image(const Key& key, const Version& newest);
-  Status copy(std::span<const LayoutEntry> inputs, const KeyRange& keys, Lsn shadowed_from);
-  void split(Layout& layout, const Key& key) const;
+  Result<std::vector<MergeInput>> open(std::span<const LayoutEntry> entries);
+  Status copy(std::vector<MergeInput>& inputs, const Key& end, Lsn shadowed_from);
 
   const Context context_;
   const JobSpec& job_;
   const TimelineIndex& index_;
   LayerOutput output_;
-  Key current_partition_;
+  KeyRange current_partition_;
   uint64_t input_count_ = 0;  // number of inputs opened so far
 };
 

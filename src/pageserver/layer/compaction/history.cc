@@ -53,7 +53,7 @@ std::vector<Lsn> History::branch_points() {
 
 Status History::lease(LsnAndTime lease) {
   HELIUM_TRY(publish_lease(lease));
-  return remote_.upload();
+  return remote_.upload_leases();
 }
 
 Status History::publish_lease(LsnAndTime lease) {
@@ -120,7 +120,7 @@ Status History::add_copy_sources(Retention& retention, const TimelineIndex& inde
 }
 
 Status History::advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now) {
-  return compactor_.with_jobs_paused([&](const Interpreter& interpreter) {
+  return compactor_.with_interpreter([&](const Interpreter& interpreter) {
     if (state_.map()->index.is_archived()) return Status();
     return publish_cutoff(cutoff_lsn, now, interpreter);
   });

@@ -37,7 +37,8 @@ class History {
   Status lease(LsnAndTime lease);
   // Advances the cutoff to `cutoff_lsn`, which must be the end of a record, but not past disk_consistent_lsn(). Before
   // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the source LSNs of
-  // the copied databases that exist at those LSNs. Later jobs free the space. Waits for a running job.
+  // the copied databases that exist at those LSNs. Later jobs free the space. Running jobs continue with the retention
+  // that they started with.
   Status advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now);
   // Corrects the index's record of when each LSN arrived (TimelineIndex::samples): times in the future, which come from
   // a wrong clock, become the current time. Call it only when the clock is known to be correct.

@@ -1,13 +1,12 @@
 // A LayerMap is one version of a timeline's index, together with a handle for each of its layer files.
 //
-// It is an immutable snapshot. A change creates a new map and swaps one pointer, so readers keep working on the old
-// map. While a reader holds a map, its layers are removed neither from the disk nor from the object store. Safe from
-// any thread.
+// It is an immutable snapshot. A change creates a new map, which shares the unchanged parts, and swaps one pointer, so
+// readers keep working on the old map. While a reader holds a map, its layers are removed neither from the disk nor
+// from the object store. Safe from any thread.
 
 #pragma once
 
 #include <memory>
-#include <unordered_map>
 
 #include "common/base/partition.h"
 #include "pageserver/layer/files/layer_file.h"
@@ -15,10 +14,26 @@
 
 namespace helium::layer {
 
+// The handles of layer files, as pairs that are sorted by LayerDesc::identity().
+struct LayerFiles : SharedVector<std::pair<uint64_t, std::shared_ptr<const LayerFile>>> {
+  // Returns where the file is, or where it must be inserted.
+  size_t position_of(uint64_t identity) const {
+    return partition_point([&](const auto& file) { return file.first < identity; });
+  }
+  bool contains(uint64_t identity) const {
+    const size_t i = position_of(identity);
+    return i < size() && (*this)[i].first == identity;
+  }
+  const std::shared_ptr<const LayerFile>& at(uint64_t identity) const {
+    const size_t i = position_of(identity);
+    CHECK(i < size() && (*this)[i].first == identity);
+    return (*this)[i].second;
+  }
+};
+
 struct LayerMap {
-  using Files = std::unordered_map<uint64_t, std::shared_ptr<const LayerFile>>;  // keyed by LayerDesc::identity()
   TimelineIndex index;
-  Files files;
+  LayerFiles files;
 
   const std::shared_ptr<const LayerFile>& file_of(const LayoutEntry& entry) const {
     return files.at(entry.layer->identity());

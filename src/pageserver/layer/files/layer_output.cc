@@ -41,7 +41,7 @@ Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_i
     return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
   // In an image layer, each block counts as the size of one page, even if redo failed and its WAL records are stored
-  // instead. Otherwise the layer would look oversized, and pick_compaction() would schedule another image, which would
+  // instead. Otherwise the layer would look oversized, and the picker would schedule another image, which would
   // be no smaller.
   const uint64_t weight =
       bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "pageserver/layer/format/layer_header.h"
+#include "pageserver/layer/format/shared_vector.h"
 
 namespace helium::layer {
 
@@ -44,17 +45,41 @@ struct KeyPartition {
   friend bool operator==(const KeyPartition&, const KeyPartition&) = default;
 };
 
+using Partitions = SharedVector<KeyPartition>;
+
+// The difference between two versions of a stack: `added` has replaced `removed`, above `unchanged_below` entries.
+struct StackChange {
+  StackChange(std::span<const LayoutEntry> before, std::span<const LayoutEntry> after);
+  size_t unchanged_below = 0;
+  std::span<const LayoutEntry> removed, added;
+};
+
+// Two versions of the partition that begins at one key. A pointer is null if that version has no such partition.
+struct PartitionChange {
+  const KeyPartition* before;
+  const KeyPartition* after;
+  StackChange stack() const;
+};
+// Lists the partitions that may differ, in ascending order. If `after` is derived from `before`, the time depends on
+// the number of changes.
+std::vector<PartitionChange> partition_changes(const Partitions& before, const Partitions& after);
+
+// Copies of a layout share their unchanged partitions.
 struct Layout {
-  std::vector<LayoutEntry> level0;                              // oldest first
-  std::vector<KeyPartition> partitions = initial_partitions();  // ascending, without gaps
+  std::vector<LayoutEntry> level0;               // oldest first
+  Partitions partitions = initial_partitions();  // ascending, without gaps
 
   // Returns the initial partitions, one each for: the wal_position key, the control file, other small values, SLRU
   // blocks and relation blocks. These groups never share a partition.
-  static std::vector<KeyPartition> initial_partitions();
+  static const Partitions& initial_partitions();
 
   size_t partition_of(const Key& key) const;
   void for_each_entry(const std::function<void(const LayoutEntry&)>& visit) const;
   std::vector<LayerDesc> layers() const;  // lists each layer once
+  // Visits the entries with a layer that were removed (`sign` is -1) or added (+1) since `before`. An entry may be
+  // reported as both.
+  void for_each_changed_entry(const Layout& before,
+                              const std::function<void(const LayoutEntry&, int sign)>& visit) const;
 
   // Inserts the entry, in LSN order, into the partition that holds its keys.
   void insert(LayoutEntry entry);
@@ -63,17 +88,24 @@ struct Layout {
   using FractionBefore = std::function<double(const LayoutEntry&, const Key&)>;
   // Splits a partition, if necessary, so that a partition begins at `key`.
   void split(const Key& key, const FractionBefore& fraction_before);
+  // Like insert(), but cuts the entry into one piece for each partition that it overlaps.
+  void insert_pieces(LayoutEntry entry, const FractionBefore& fraction_before);
+  // Removes the entry with this range from the partitions, or all its pieces if splits have cut it.
+  void remove_pieces(const LayerRange& covers);
   // Returns the part of the layout that a branch at `lsn` sees.
   Layout visible_at(Lsn lsn) const;
   // Inserts the entries of an ancestor's layout into this layout's partitions. They must all be older than this
   // layout's own entries.
   void insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before);
-  // Joins adjacent partitions in which no key exists any more, for example after a table was dropped.
-  void merge_empty_partitions();
+  // Joins adjacent partitions in which no key exists any more, for example after a table was dropped. It looks only
+  // next to the partitions that have changed since `before`.
+  void merge_empty_partitions(const Layout& before);
 
   // Fails with kCorrupt if the layout does not have the structure shown at the top of this file, or extends past
   // `last_lsn`.
   Status check(Lsn last_lsn) const;
+  // Like check(), but skips the partitions that are shared with `valid`, which has passed check(valid_lsn).
+  Status check_changes(Lsn last_lsn, const Layout& valid, Lsn valid_lsn) const;
   friend bool operator==(const Layout&, const Layout&) = default;
 };
 

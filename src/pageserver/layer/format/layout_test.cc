@@ -56,5 +56,52 @@ TEST(LayerName, NamesKeyRangeAndLsnRange) {
             "__0000000000000010");
 }
 
+TEST(SharedVector, BehavesLikeAMapAndReportsExactlyItsChanges) {
+  using Item = std::pair<uint64_t, int>;
+  std::mt19937_64 random(1);
+  SharedVector<Item> vector;
+  std::map<uint64_t, int> expected;
+  for (int round = 0; round < 120; ++round) {
+    const SharedVector<Item> before = vector;
+    const std::map<uint64_t, int> expected_before = expected;
+    for (uint64_t key = random() % 1000, end = key + random() % 300; key < end; key += 1 + round % 3) {
+      const size_t i = vector.partition_point([&](const Item& item) { return item.first < key; });
+      if (round % 4 == 3) {
+        if (expected.erase(key)) vector.erase(i);
+      } else if (expected.insert_or_assign(key, round).second) {
+        vector.insert(i, {key, round});
+      } else {
+        vector.edit(i).second = round;
+      }
+    }
+    std::map<uint64_t, int> replayed;
+    for (size_t i = 0; i < before.size(); ++i) replayed.insert(before[i]);
+    ASSERT_TRUE(replayed == expected_before);
+    vector.for_each_change(
+        before, [](const Item& item) { return item.first; },
+        [&](const Item* x, const Item* y) {
+          EXPECT_TRUE(y ? y->second == round : !expected.contains(x->first));
+          if (x) replayed.erase(x->first);
+          if (y) replayed.insert(*y);
+        });
+    ASSERT_TRUE(replayed == expected);
+  }
+}
+
+TEST(Layout, CheckingTheChangesFindsGapsAndOverlaps) {
+  Layout valid;
+  for (uint32_t block = 10; block < 40; block += 10) valid.split(Key::rel_block(test_rel(1), block), nullptr);
+  for (size_t i = 0; i < valid.partitions.size(); ++i) {
+    Layout missing = valid, twice = valid, shorter = valid;
+    missing.partitions.erase(i);
+    twice.partitions.insert(i, valid.partitions[i]);
+    shorter.partitions.edit(i).keys.start = valid.partitions[i].keys.start.next();
+    for (const Layout& layout : {missing, twice, shorter}) {
+      EXPECT_FALSE(layout.check(Lsn(8))) << i;
+      EXPECT_FALSE(layout.check_changes(Lsn(8), valid, Lsn(8))) << i;
+    }
+  }
+}
+
 }  // namespace
 }  // namespace helium::layer

@@ -7,11 +7,13 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/format_version.h"
+#include "pageserver/layer/format/layout_encoding.h"
 
 namespace helium::layer {
 namespace {
 
 constexpr uint16_t kHasAncestor = 1;
+constexpr size_t kEditFilesMax = 4096;
 
 TimelineId get_timeline_id(ByteReader& in) { return TimelineId{in.array<16>()}; }
 
@@ -25,75 +27,16 @@ enum class Section : uint32_t {
   kPromotion = 6,
   kArchive = 7 | kOptionalSection,
   kStandbyLeases = 8 | kOptionalSection,
+  kEdits = 9,
 };
-constexpr uint32_t kNoLayer = UINT32_MAX;
 
-std::unexpected<Error> corrupt_index(std::string_view what) {
-  return fail(ErrorCode::kCorrupt, fmt::format("timeline index: {}", what));
-}
+// The content of Section::kEdits.
+struct EditList {
+  std::vector<EditFile> files;
+  ByteView recent;
+};
 
-void put_keys(ByteWriter& out, const KeyRange& keys) {
-  out.raw(keys.start.view());
-  out.raw(keys.end.view());
-}
-
-KeyRange get_keys(ByteReader& in) {
-  const auto key_bytes = in.array<2 * kKeySize>();
-  const ByteView bytes = std::as_bytes(std::span(key_bytes));
-  return {Key::from_bytes(bytes.first(kKeySize)), Key::from_bytes(bytes.last(kKeySize))};
-}
-
-void put_range(ByteWriter& out, const LayerRange& range) {
-  out.u32(static_cast<uint16_t>(range.kind));
-  put_keys(out, range.keys);
-  out.lsn(range.lsns.start());
-  out.lsn(range.lsns.end());
-}
-
-Result<LayerRange> get_range(ByteReader& in) {
-  const uint32_t kind = in.u32();
-  const KeyRange keys = get_keys(in);
-  const Lsn start = in.lsn(), end = in.lsn();
-  const bool is_known_kind =
-      kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
-  if (!is_known_kind || keys.empty() || end <= start) return corrupt_index("invalid layer range");
-  return LayerRange{static_cast<LayerKind>(kind), keys, LsnRange(start, end)};
-}
-
-void put_layout(ByteWriter& out, const Layout& layout, const std::vector<LayerDesc>& layers) {
-  std::unordered_map<uint64_t, uint32_t> numbers;
-  for (uint32_t i = 0; i < layers.size(); ++i) numbers[layers[i].identity()] = i;
-  const auto put_entries = [&](const std::vector<LayoutEntry>& entries) {
-    out.u32(static_cast<uint32_t>(entries.size()));
-    for (const LayoutEntry& entry : entries) {
-      put_range(out, entry.covers);
-      out.u32(entry.layer ? numbers.at(entry.layer->identity()) : kNoLayer);
-      out.u32(entry.pruned_point_count);
-      out.u64(entry.weight);
-    }
-  };
-  put_entries(layout.level0);
-  for (const KeyPartition& partition : layout.partitions) {
-    put_keys(out, partition.keys);
-    put_entries(partition.stack);
-  }
-}
-
-Status get_entries(ByteReader& in, const std::vector<LayerDesc>& layers, std::vector<LayoutEntry>& entries) {
-  for (uint32_t count = in.u32(); count > 0; --count) {
-    LayoutEntry& entry = entries.emplace_back();
-    HELIUM_ASSIGN(entry.covers, get_range(in));
-    if (const uint32_t number = in.u32(); number != kNoLayer) {
-      if (number >= layers.size()) return corrupt_index("an entry refers to an unknown layer");
-      entry.layer = layers[number];
-    }
-    entry.pruned_point_count = in.u32();
-    entry.weight = in.u64();
-  }
-  return {};
-}
-
-void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector<LayerDesc>& layers) {
+void put_sections(ByteWriter& out, const TimelineIndex& index, LayerTable& layers, const EditList& edits) {
   ByteWriter content;
   const auto close = [&](Section section) {
     out.u32(static_cast<uint32_t>(section));
@@ -108,12 +51,16 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector
   };
   content.u32(index.version.generation);
   close(Section::kGeneration);
-  put_layout(content, index.layout, layers);
+  layers.put_entries(content, index.layout.level0);
+  for (const KeyPartition& partition : index.layout.partitions) {
+    put_key_range(content, partition.keys);
+    layers.put_entries(content, partition.stack);
+  }
   close(Section::kLayout);
   content.lsn(index.retention.cutoff_lsn);
   for (const RetainedPoint& point : index.retention.points) {
     content.lsn(point.lsn);
-    put_keys(content, point.rel_blocks);
+    put_key_range(content, point.rel_blocks);
   }
   close(Section::kRetention);
   put_times(index.leases);
@@ -134,25 +81,34 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector
     put_times({lease});
   }
   if (!index.standby_leases.empty()) close(Section::kStandbyLeases);
+  if (edits.files.empty()) return;
+  content.blob(edits.recent);
+  for (const EditFile& file : edits.files) {
+    content.u64(file.id);
+    content.u64(file.size);
+    content.u32(file.crc);
+  }
+  close(Section::kEdits);
 }
 
-Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& layers, TimelineIndex& index) {
+Status get_section(uint32_t tag, ByteReader in, const LayerTable& layers, TimelineIndex& index, EditList& edits) {
   const auto get_times = [&](std::vector<LsnAndTime>& times) {
     while (in.remaining() > 0) times.push_back({in.lsn(), static_cast<UnixSeconds>(in.u64())});
   };
   switch (static_cast<Section>(tag)) {
     case Section::kGeneration: index.version.generation = in.u32(); break;
     case Section::kLayout:
-      HELIUM_TRY(get_entries(in, layers, index.layout.level0));
-      index.layout.partitions.clear();
+      HELIUM_TRY(layers.get_entries(in, index.layout.level0));
+      index.layout.partitions = {};
       while (in.remaining() > 0) {
-        index.layout.partitions.push_back({get_keys(in), {}});
-        HELIUM_TRY(get_entries(in, layers, index.layout.partitions.back().stack));
+        KeyPartition partition{get_key_range(in), {}};
+        HELIUM_TRY(layers.get_entries(in, partition.stack));
+        index.layout.partitions.push_back(std::move(partition));
       }
       break;
     case Section::kRetention:
       index.retention.cutoff_lsn = in.lsn();
-      while (in.remaining() > 0) index.retention.points.push_back({in.lsn(), get_keys(in)});
+      while (in.remaining() > 0) index.retention.points.push_back({in.lsn(), get_key_range(in)});
       break;
     case Section::kLeases: get_times(index.leases); break;
     case Section::kSamples: get_times(index.samples); break;
@@ -169,6 +125,12 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
         index.standby_leases[name] = {in.lsn(), static_cast<UnixSeconds>(in.u64())};
       }
       break;
+    case Section::kEdits:
+      edits.recent = in.blob();
+      while (in.remaining() > 0) edits.files.push_back({in.u64(), in.u64(), in.u32()});
+      if (edits.files.empty() || edits.files.size() > kEditFilesMax)
+        return corrupt_index("invalid number of edit files");
+      break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
       return fail(ErrorCode::kUnsupportedVersion,
@@ -178,10 +140,32 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
   return {};
 }
 
-}  // namespace
+Status load_partitions(const EditList& edits, const ReadEditFiles& read_files, Layout& layout) {
+  if (!layout.partitions.empty()) return corrupt_index("it has both partitions and edits");
+  if (!read_files) return corrupt_index("its edit files are not available");
+  HELIUM_ASSIGN(std::vector<Bytes> contents, read_files(edits.files));
+  for (size_t i = 0; i < edits.files.size(); ++i) {
+    const Bytes content = std::move(contents.at(i));
+    if (!edits.files[i].matches(content))
+      return corrupt_index(fmt::format("edit file {} is missing or damaged", edits.files[i].name()));
+    HELIUM_TRY(apply_edits(content, layout.partitions));
+  }
+  HELIUM_TRY(apply_edits(edits.recent, layout.partitions));
+  std::unordered_map<uint64_t, const LayerDesc*> layers;
+  bool is_consistent = true;
+  layout.for_each_entry([&](const LayoutEntry& entry) {
+    if (entry.layer)
+      is_consistent &= *layers.try_emplace(entry.layer->identity(), &*entry.layer).first->second == *entry.layer;
+  });
+  if (!is_consistent) return corrupt_index("two edits describe a layer differently");
+  return {};
+}
 
-Bytes encode_timeline_index(const TimelineIndex& index) {
-  const std::vector<LayerDesc> layers = index.layout.layers();
+Bytes encode_index_file(const TimelineIndex& index, const EditList& edits) {
+  LayerTable layers;
+  index.layout.for_each_entry([&](const LayoutEntry& entry) {
+    if (entry.layer) layers.add(*entry.layer);
+  });
   ByteWriter out;
   out.u32(kTimelineIndexMagic);
   out.u16(kTimelineIndexFormatVersion);
@@ -195,22 +179,48 @@ Bytes encode_timeline_index(const TimelineIndex& index) {
   out.lsn(ancestor.lsn);
   out.u64(index.version.sequence);
   out.u32(static_cast<uint32_t>(index.metadata.size()));
-  out.u32(static_cast<uint32_t>(layers.size()));
+  out.u32(layers.size());
   CHECK(out.size() == kTimelineIndexFixedSize);
   out.raw(index.metadata);
-  for (const LayerDesc& layer : layers) {
-    put_range(out, layer.range);
-    out.u64(layer.file_size);
-    out.u64(layer.id);
-    out.u64(layer.weight);
-  }
-  put_sections(out, index, layers);
+  layers.put_layers(out);
+  put_sections(out, index, layers, edits);
   out.patch_u32(8, static_cast<uint32_t>(out.size() + 4));
   out.u32(crc32c(out.view()));
   return out.take();
 }
 
-Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
+}  // namespace
+
+std::string EditFile::name() const { return fmt::format("{}{:016x}", kNamePrefix, id); }
+bool EditFile::matches(ByteView content) const { return content.size() == size && crc32c(content) == crc; }
+
+Bytes encode_timeline_index(const TimelineIndex& index) { return encode_index_file(index, {}); }
+
+IndexFiles IndexEncoder::encode(TimelineIndex index, uint64_t inline_bytes_max,
+                                const std::function<uint64_t()>& random) {
+  put_edit(recent_, encoded_, index.layout.partitions);
+  if (!files_.empty() && recent_.size() > inline_bytes_max) {
+    uint64_t total_bytes = recent_.size();
+    for (const EditFile& file : files_) total_bytes += file.size;
+    if (total_bytes >= 2 * files_[0].size || files_.size() == kEditFilesMax) {
+      *this = {};
+      put_edit(recent_, encoded_, index.layout.partitions);
+    }
+  }
+  IndexFiles result;
+  if (recent_.size() > inline_bytes_max) {
+    files_.push_back({random(), recent_.size(), crc32c(recent_.view())});
+    result.edit_files[files_.back().name()] = std::exchange(recent_, {}).take();
+  }
+  if (files_.empty())
+    recent_ = {};
+  else
+    encoded_ = std::exchange(index.layout.partitions, {});
+  result.index = encode_index_file(index, {files_, recent_.view()});
+  return result;
+}
+
+Result<TimelineIndex> decode_timeline_index(ByteView bytes, const ReadEditFiles& read_files) {
   if (bytes.size() < kTimelineIndexFixedSize + 4) {
     return fail(ErrorCode::kTruncated,
                 fmt::format("timeline index: file of {} bytes is shorter than the header", bytes.size()));
@@ -251,30 +261,27 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   }
   index.version.sequence = in.u64();
   const uint64_t metadata_size = in.u32();
-  const uint64_t layer_count = in.u32();
+  const uint32_t layer_count = in.u32();
   if (index.disk_consistent_lsn < index.start_lsn) return corrupt_index("disk_consistent_lsn is before start_lsn");
   if (index.ancestor && index.ancestor->lsn != index.start_lsn)
     return corrupt_index("start_lsn is not the branch point");
   const ByteView metadata = in.raw(metadata_size);
   index.metadata.assign(metadata.begin(), metadata.end());
-  std::vector<LayerDesc> layers;
-  for (uint64_t i = 0; i < layer_count; ++i) {
-    LayerDesc& layer = layers.emplace_back();
-    HELIUM_ASSIGN(layer.range, get_range(in));
-    layer.file_size = in.u64();
-    layer.id = in.u64();
-    layer.weight = in.u64();
-  }
+  LayerTable layers;
+  HELIUM_TRY(layers.get_layers(in, layer_count));
+  EditList edits;
   while (in.remaining() > 0) {
     const uint32_t tag = in.u32();
     const ByteView content = in.blob();
-    if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));
+    if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index, edits));
   }
   if (!in.done()) return corrupt_index("section sizes do not add up to the file size");
-  if (const Status checked = index.layout.check(index.disk_consistent_lsn); !checked)
-    return corrupt_index(checked.error().message);
+
   if (index.layout.layers().size() != layers.size())
     return corrupt_index("a layer is listed twice or is not used by any entry");
+  if (!edits.files.empty()) HELIUM_TRY(load_partitions(edits, read_files, index.layout));
+  if (const Status checked = index.layout.check(index.disk_consistent_lsn); !checked)
+    return corrupt_index(checked.error().message);
   if (index.retention.cutoff_lsn > index.disk_consistent_lsn ||
       !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {
     return corrupt_index("invalid retention section");

@@ -1,6 +1,6 @@
 // TimelineIndex is the content of <timeline>/index and of its copies in the object store. It is the only mutable file
 // of a timeline. It lists exactly the layer files in use, and the LSN up to which they are complete. It is always
-// replaced as a whole (Disk::replace_file).
+// replaced as a whole (Disk::replace_file). A large index has its partitions in immutable edit files (IndexEncoder).
 // The full specification, with an annotated hex dump, is in docs/formats/timeline_index.md.
 //
 //   offset  size  field
@@ -115,10 +115,49 @@ struct TimelineIndex {
   friend bool operator==(const TimelineIndex&, const TimelineIndex&) = default;
 };
 
+// Encodes an index as one file, whatever its size.
 Bytes encode_timeline_index(const TimelineIndex& index);
 
+// A file with edits of the partitions, as an index lists it.
+struct EditFile {
+  static constexpr std::string_view kNamePrefix = "edits.";
+  uint64_t id = 0;  // random
+  uint64_t size = 0;
+  uint32_t crc = 0;
+
+  std::string name() const;
+  bool matches(ByteView content) const;
+};
+
+// An encoded index and edit files of it.
+struct IndexFiles {
+  Bytes index;
+  std::map<std::string, Bytes> edit_files;  // by name
+};
+
+// IndexEncoder encodes successive versions of an index, so that each costs about as much as what has changed.
+//
+// The first edit file, the base, creates all partitions. Later edits collect in the index itself until they fill
+// another file. When the edits are as large as the base, a new base replaces all files. The disk and the object store
+// each have their own encoder, and a new encoder refers to no existing file. Not thread safe.
+class IndexEncoder {
+ public:
+  // Returns the index and at most one new edit file, which must be stored first. If that fails, continue with a copy of
+  // the encoder from before the call. The index has at most about `inline_bytes_max` of partitions or edits.
+  IndexFiles encode(TimelineIndex index, uint64_t inline_bytes_max, const std::function<uint64_t()>& random);
+  const std::vector<EditFile>& files() const { return files_; }  // those that the last result lists
+
+ private:
+  std::vector<EditFile> files_;
+  ByteWriter recent_;
+  Partitions encoded_;  // the result of files_ and recent_
+};
+
+// Returns the content of each file. A missing file has no bytes.
+using ReadEditFiles = std::function<Result<std::vector<Bytes>>(std::span<const EditFile>)>;
+
 // Decodes an index from untrusted bytes. Errors: kTruncated if it is shorter than its header states,
-// kUnsupportedVersion, and kCorrupt for anything else.
-Result<TimelineIndex> decode_timeline_index(ByteView bytes);
+// kUnsupportedVersion, those of `read_files`, and kCorrupt for anything else.
+Result<TimelineIndex> decode_timeline_index(ByteView bytes, const ReadEditFiles& read_files = {});
 
 }  // namespace helium::layer

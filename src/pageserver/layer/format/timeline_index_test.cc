@@ -6,6 +6,7 @@
 #include "common/base/testing/source_dir.h"
 #include "common/io/disk.h"
 #include "pageserver/layer/testing/test_support.h"
+#include "pageserver/layer/files/local_index.h"
 
 namespace helium::layer {
 namespace {
@@ -101,6 +102,61 @@ TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItIsOptional) {
   };
   EXPECT_EQ(with_section(99).error().code, ErrorCode::kUnsupportedVersion);
   EXPECT_EQ(*with_section(99 | kOptionalSection), example());
+}
+
+// Encodes versions of an index whose partitions each get a delta in each version, as under uniform writes.
+struct EditedIndex {
+  TimelineIndex index{TimelineId{{1}}, Lsn(8), Lsn(8)};
+  IndexEncoder encoder;
+  IndexFiles stored;
+  uint64_t next_id = 0, written_bytes = 0;
+
+  explicit EditedIndex(uint32_t partitions) {
+    for (uint32_t i = 1; i < partitions; ++i) index.layout.split(Key::rel_block(test_rel(1), i), nullptr);
+  }
+  void add_deltas() {
+    const Lsn lsn = index.disk_consistent_lsn = index.disk_consistent_lsn + 1;
+    const LayerRange range{LayerKind::kDelta, KeyRange::rel_blocks(test_rel(1)), LsnRange(lsn, lsn + 1)};
+    index.layout.insert_pieces({range, LayerDesc{range, 100, lsn.bytes(), 1000}, 1000},
+                               [](const LayoutEntry&, const Key&) { return 0.5; });
+    const IndexFiles files = encoder.encode(index, 400, [&] { return ++next_id; });
+    written_bytes += (stored.index = files.index).size();
+    for (const auto& [name, content] : files.edit_files) written_bytes += (stored.edit_files[name] = content).size();
+  }
+  Result<TimelineIndex> decode() const {
+    return decode_timeline_index(stored.index, [&](std::span<const EditFile> files) {
+      std::vector<Bytes> contents;
+      for (const EditFile& file : files) contents.push_back(stored.edit_files.at(file.name()));
+      return contents;
+    });
+  }
+};
+
+// A difference to the base, instead of a list of edits, would grow with each version.
+TEST(TimelineIndex, AChangeOfAllPartitionsCostsItsNewEntriesAndNotTheWholeStacks) {
+  EditedIndex edited(20);
+  for (uint64_t versions = 1; versions <= 60; ++versions) {
+    edited.add_deltas();
+    ASSERT_EQ(edited.decode(), edited.index);
+    ASSERT_LE(edited.written_bytes, versions * 20 * 350);
+    uint64_t listed_bytes = 0;
+    for (const EditFile& file : edited.encoder.files()) listed_bytes += file.size;
+    ASSERT_LE(listed_bytes, 2 * edited.encoder.files().at(0).size);
+  }
+}
+
+TEST(TimelineIndex, TheGoldenIndexWithEditFilesIsReadAndTheirDamageIsNoticed) {
+  EditedIndex edited(1);
+  for (int i = 0; i < 4; ++i) edited.add_deltas();
+  ASSERT_EQ(edited.encoder.files().size(), 2u);
+  EXPECT_EQ(read_index(*real_disk(), source_path("tests/compat/index_v2_edits")), edited.index);
+  for (auto& [name, content] : edited.stored.edit_files) {
+    for (std::byte& byte : content) {
+      byte ^= std::byte{1};
+      ASSERT_TRUE(edited.decode().error().message.contains(name));
+      byte ^= std::byte{1};
+    }
+  }
 }
 
 }  // namespace

@@ -46,10 +46,12 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
     report.problems.push_back("timeline " + to_string(id) + ": " + error.full_text());
   };
   std::map<TimelineId, TimelineIndex> indexes;
-  for (const auto& [id, remote_objects] : listing) {
+  for (auto& [id, remote_objects] : listing) {
     if (remote_objects.indexes.empty() || remote_objects.is_deleted()) continue;
     ++report.timelines;
-    Result<TimelineIndex> index = remote.get_index(id, remote_objects.newest());
+    IndexFiles files;
+    Result<TimelineIndex> index = remote.get_index(id, remote_objects.newest(), &files);
+    for (const auto& [name, content] : files.edit_files) remote_objects.layers.erase(name);
     if (index)
       indexes.emplace(id, std::move(*index));
     else if (index.error().code == ErrorCode::kNotFound)

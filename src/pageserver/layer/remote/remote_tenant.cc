@@ -7,6 +7,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::layer {
 namespace {
@@ -159,7 +160,7 @@ Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<Tim
       if (IndexVersion version; lists_indexes && parse_all_hex(name.substr(0, 8), version.generation) &&
                                 parse_all_hex(name.substr(9), version.sequence)) {
         timelines[*timeline].indexes.insert(version);
-      } else if (!lists_indexes && parse_layer_name(name)) {
+      } else if (!lists_indexes && (parse_layer_name(name) || name.starts_with(EditFile::kNamePrefix))) {
         timelines[*timeline].layers.emplace(name, object.size);
       }
     }
@@ -167,18 +168,37 @@ Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<Tim
   return timelines;
 }
 
-Result<TimelineIndex> RemoteTenant::get_index(const TimelineId& timeline, IndexVersion version) const {
+Result<TimelineIndex> RemoteTenant::get_index(const TimelineId& timeline, IndexVersion version, IndexFiles* files,
+                                              size_t threads) const {
   const std::string key = index_key(timeline, version);
   HELIUM_ASSIGN(const Bytes bytes, store_->get(key));
-  Result<TimelineIndex> index = decode_timeline_index(bytes);
+  IndexFiles known = files != nullptr ? std::exchange(*files, {bytes, {}}) : IndexFiles();
+  const auto read_files = [&](std::span<const EditFile> listed) -> Result<std::vector<Bytes>> {
+    std::vector<Bytes> contents;
+    for (const EditFile& file : listed) contents.push_back(std::move(known.edit_files[file.name()]));
+    const Status downloaded = for_each_concurrently(listed.size(), threads, [&](size_t i) -> Status {
+      if (listed[i].matches(contents[i])) return {};
+      HELIUM_ASSIGN(contents[i], store_->get(layer_prefix(timeline) + listed[i].name()));
+      return {};
+    });
+    if (!downloaded) {
+      if (downloaded.error().code != ErrorCode::kNotFound) return fail(downloaded.error());
+      // A missing edit file is damage only if its index is still the newest.
+      HELIUM_ASSIGN(const std::vector<ObjectInfo> indexes, store_->list(key.substr(0, key.rfind('/') + 1)));
+      if (indexes.empty() || indexes.back().key != key) return fail(downloaded.error());
+    }
+    for (size_t i = 0; files != nullptr && i < listed.size(); ++i) files->edit_files[listed[i].name()] = contents[i];
+    return contents;
+  };
+  Result<TimelineIndex> index = decode_timeline_index(bytes, read_files);
   if (index && (index->timeline_id != timeline || index->version != version))
     index = fail(ErrorCode::kCorrupt, "timeline id or version does not match the object key");
   if (!index) return fail(std::move(index).error().context(fmt::format("read {} of {}", key, store_->describe())));
   return index;
 }
 
-Status RemoteTenant::put_index(const TimelineIndex& index) {
-  return put_if_absent(index_key(index.timeline_id, index.version), encode_timeline_index(index));
+Status RemoteTenant::put_index(const TimelineId& timeline, IndexVersion version, ByteView encoded) {
+  return put_if_absent(index_key(timeline, version), encoded);
 }
 
 Status RemoteTenant::remove_timeline(const TimelineId& timeline) {

@@ -2,7 +2,7 @@
 //
 //   claims/TENANT/GENERATION                           the tenant's owner; the highest generation is current
 //   tenants/TENANT/index/TIMELINE/GENERATION-SEQUENCE  the highest is current; sequence kTombstone marks a deletion
-//   tenants/TENANT/layers/TIMELINE/NAME
+//   tenants/TENANT/layers/TIMELINE/NAME                a layer, or an edit file of the index
 //   tenants/TENANT/config/GENERATION                   the highest is current
 //   tenants/TENANT/heat_map                            what a secondary should download; replaced in place
 //
@@ -51,7 +51,7 @@ Result<Claim> decode_claim(ByteView bytes);
 struct RemoteObjects {
   static constexpr uint64_t kTombstone = UINT64_MAX;
   std::set<IndexVersion> indexes;
-  std::map<std::string, uint64_t> layers;  // size in bytes, by layer name
+  std::map<std::string, uint64_t> layers;  // the sizes of layers and edit files in bytes, by name
 
   IndexVersion newest() const { return indexes.empty() ? IndexVersion() : *indexes.rbegin(); }
   bool is_deleted() const { return newest().sequence == kTombstone; }
@@ -87,8 +87,12 @@ class RemoteTenant {
   // Lists the objects of all timelines, or of the timeline `only_timeline`. Indexes are listed before layers, because a
   // layer is uploaded before any index that references it.
   Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only_timeline = std::nullopt) const;
-  Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version) const;
-  Status put_index(const TimelineIndex& index);
+  // Downloads an index, and its edit files on `threads` threads. If `files` is given, edit files in it are not
+  // downloaded again, and it then has exactly the files of this index. Errors: kNotFound if the index has been replaced
+  // and removed, and those of decode_timeline_index().
+  Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version, IndexFiles* files = nullptr,
+                                  size_t threads = 8) const;
+  Status put_index(const TimelineId& timeline, IndexVersion version, ByteView encoded);
   // Removes the timeline's objects, and leaves a tombstone index that marks the timeline as deleted.
   Status remove_timeline(const TimelineId& timeline);
   // Removes all objects of the tenant, except the claim objects that record its owner.

@@ -40,10 +40,15 @@ Status RemoteTimeline::upload() {
   return status;
 }
 
+Status RemoteTimeline::upload_leases() {
+  HELIUM_ASSIGN(const bool is_done, uploader_.upload_leases());
+  return is_done ? Status() : upload();
+}
+
 Status RemoteTimeline::repair(const std::string& key) {
   HELIUM_ASSIGN(const bool is_layer, uploader_.repair_layer(key));
   if (is_layer) return {};
-  HELIUM_TRY(state_.publish([](TimelineIndex&) {}));
+  HELIUM_TRY(uploader_.replace_index());
   return upload();
 }
 
@@ -91,9 +96,10 @@ uint64_t RemoteTimeline::adopt_layers(const WarmCopy& copy, const RemoteObjects&
 
 Status RemoteTimeline::archive() {
   HELIUM_TRY(upload());  // If the object store is unavailable, this fails before anything is changed.
-  HELIUM_TRY(compactor_.with_jobs_paused([&](const Interpreter&) {
+  HELIUM_TRY(compactor_.with_interpreter([&](const Interpreter&) {
     return state_.publish([](TimelineIndex& index) { index.archived_lsn = index.disk_consistent_lsn; });
   }));
+  compactor_.wait_for_running_work();
   HELIUM_TRY(upload());
   evict();
   return {};
@@ -103,9 +109,10 @@ Status RemoteTimeline::unarchive() {
   HELIUM_TRY(state_.publish([](TimelineIndex& index) { index.archived_lsn = Lsn(); }));
   const std::shared_ptr<const LayerMap> map = state_.map();
   Layout layout_at_end = map->index.layout;
-  for (KeyPartition& partition : layout_at_end.partitions)
-    partition.stack.erase(partition.stack.begin(),
-                          partition.stack.end() - std::ssize(entries_for(partition.stack, Lsn::max())));
+  for (size_t i = 0; i < layout_at_end.partitions.size(); ++i) {
+    std::vector<LayoutEntry>& stack = layout_at_end.partitions.edit(i).stack;
+    stack.erase(stack.begin(), stack.end() - std::ssize(entries_for(stack, Lsn::max())));
+  }
   for (const LayerDesc& layer : layout_at_end.layers())
     HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
   return upload();

@@ -24,6 +24,8 @@ class RemoteTimeline {
   void begin_uploads(const RemoteObjects& remote_objects, UnixSeconds remove_not_before);
   // Uploads all flushed data, and removes objects that are no longer needed. This process must own the tenant.
   Status upload();
+  // Makes the leases of the current index durable in the object store, if possible without uploading any layer.
+  Status upload_leases();
   // Repairs a damaged or missing object. A current layer is uploaded again (Uploader::repair_layer()). For any other
   // key, a new index is uploaded, after which the object is not needed.
   Status repair(const std::string& key);

@@ -18,18 +18,20 @@ void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not
   state_.begin_generation(options_.remote->generation());
   const std::shared_ptr<const LayerMap> map = state_.map();
   remove_not_before_ = remove_not_before;
+  const MutexLock index_lock(index_mutex_);
   indexes_ = remote_objects.indexes;
   if (!remote_objects.indexes.empty()) initial_version_ = map->index.version;
-  for (const auto& [name, size] : remote_objects.layers) layers_[name];
+  for (const auto& [name, size] : remote_objects.layers) unreferenced_[name];
+  track_layers(*map);
   bool has_all_layers = true;
   for (const auto& [identity, file] : map->files) {
-    layers_[file->bytes().name()] = {file, map->index.version.sequence};
     const auto object = remote_objects.layers.find(file->bytes().name());
     if (object != remote_objects.layers.end() && object->second == file->desc().file_size)
       file->bytes().mark_uploaded();
     else
       has_all_layers = false;
   }
+  if (has_all_layers) complete_index_ = map->index;
   if (!has_all_layers || remote_objects.newest() != map->index.version) return;
   uploaded_version_ = map->index.version;
   uploaded_lsn_ = map->index.disk_consistent_lsn.bytes();
@@ -39,7 +41,24 @@ bool Uploader::has_work() const {
   const MutexLock lock(mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   return has_begun_ && !options_.remote->is_lost() &&
-         (uploaded_version_ != map->index.version || layers_.size() > map->files.size());
+         (uploaded_version_ != map->index.version || !unreferenced_.empty());
+}
+
+void Uploader::track_layers(const LayerMap& map) {
+  map.index.layout.for_each_changed_entry(tracked_, [&](const LayoutEntry& entry, int sign) REQUIRES(mutex_) {
+    const uint64_t identity = entry.layer->identity();
+    if (sign > 0 && !files_.contains(identity)) {
+      files_[identity] = map.files.at(identity);
+      missing_.push_back(identity);
+      unreferenced_.erase(layer_name(*entry.layer));
+    } else if (sign < 0 && files_.contains(identity) && !map.files.contains(identity)) {
+      unreferenced_[layer_name(*entry.layer)] = {files_.extract(identity).mapped(), map.index.version.sequence};
+    }
+  });
+  tracked_ = map.index.layout;
+  std::erase_if(missing_, [&](uint64_t identity) {
+    return !map.files.contains(identity) || map.files.at(identity)->bytes().is_uploaded();
+  });
 }
 
 // Checks our ownership claim in the object store before and after each batch. This also detects a wrong location, such
@@ -47,12 +66,9 @@ bool Uploader::has_work() const {
 // A layer that cannot be read from the disk blocks the upload of the index, but not that of the other layers.
 Status Uploader::upload_layers(const LayerMap& map) {
   HELIUM_TRY(options_.remote->confirm_ownership());
+  track_layers(map);
   std::vector<const LayerFile*> missing;
-  for (const LayerDesc& layer : map.index.layout.layers()) {
-    const std::shared_ptr<const LayerFile>& file = map.files.at(layer.identity());
-    layers_[file->bytes().name()] = {file, map.index.version.sequence};
-    if (!file->bytes().is_uploaded()) missing.push_back(file.get());
-  }
+  for (const uint64_t identity : missing_) missing.push_back(map.files.at(identity).get());
   Status result;
   for (size_t first = 0; first < missing.size(); first += kLayersPerBatch) {
     std::vector<Status> puts(std::min(kLayersPerBatch, missing.size() - first));
@@ -72,6 +88,7 @@ Status Uploader::upload_layers(const LayerMap& map) {
       if (!put) result = put;
     }
   }
+  if (result) missing_.clear();
   return result;
 }
 
@@ -100,12 +117,62 @@ Status Uploader::upload() {
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (uploaded_version_ == map->index.version) return {};
   HELIUM_TRY(upload_layers(*map));
-  indexes_.insert(map->index.version);
-  HELIUM_TRY(remote.put_index(map->index));
-  HELIUM_TRY(remote.confirm_ownership());
+  const MutexLock index_lock(index_mutex_);
+  HELIUM_TRY(upload_index(map->index));
   uploaded_version_ = map->index.version;
-  uploaded_lsn_ = confirmed_lsn_ = map->index.disk_consistent_lsn.bytes();
   return {};
+}
+
+// If the index needs a new version, it gets one that no local index ever has. An attach would otherwise mistake it for
+// the local index, which has more layers. The current leases are valid in it, because an older index retains all that a
+// newer one does.
+Status Uploader::upload_index(TimelineIndex index) {
+  RemoteTenant& remote = *options_.remote;
+  if (index.version <= spent_version_) {
+    HELIUM_TRY(state_.publish([&](TimelineIndex& local) {
+      index.version = {remote.generation(), ++local.version.sequence};
+      index.leases = local.leases;
+    }));
+    spent_version_ = index.version;
+  }
+  complete_index_ = index;
+  IndexEncoder encoder = encoder_;
+  const IndexFiles files = encoder.encode(index, options_.inline_index_bytes, options_.random);
+  for (const auto& [name, content] : files.edit_files) {
+    edit_files_[encoder.files().back().id];
+    HELIUM_TRY(remote.store()->put(remote.layer_prefix(index.timeline_id) + name, content, PutMode::kReplace));
+    HELIUM_TRY(remote.confirm_ownership());
+  }
+  encoder_ = std::move(encoder);  // From here on, a retry of this version yields the same bytes.
+  for (const EditFile& file : encoder_.files()) edit_files_[file.id] = index.version;
+  indexes_.insert(index.version);
+  HELIUM_TRY(remote.put_index(index.timeline_id, index.version, files.index));
+  HELIUM_TRY(remote.confirm_ownership());
+  confirmed_version_ = index.version;
+  uploaded_lsn_ = confirmed_lsn_ = index.disk_consistent_lsn.bytes();
+  return {};
+}
+
+Result<bool> Uploader::upload_leases() {
+  const MutexLock index_lock(index_mutex_);
+  if (!complete_index_ || canceled_) return false;
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  bool lacks_layers = false;
+  map->index.layout.for_each_changed_entry(complete_index_->layout, [&](const LayoutEntry& entry, int sign) {
+    lacks_layers = lacks_layers || (sign > 0 && !map->file_of(entry)->bytes().is_uploaded());
+  });
+  if (!lacks_layers) return false;
+  HELIUM_TRY(options_.remote->confirm_ownership());
+  spent_version_ = map->index.version;
+  HELIUM_TRY(upload_index(*complete_index_));
+  return true;
+}
+
+Status Uploader::replace_index() {
+  const MutexLock index_lock(index_mutex_);
+  spent_version_ = state_.map()->index.version;
+  encoder_ = {};
+  return state_.publish([](TimelineIndex&) {});
 }
 
 // Removing objects needs no new check that this process still owns the tenant. upload() confirmed the ownership after
@@ -116,17 +183,27 @@ Status Uploader::remove_unreferenced() {
   if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_not_before_) return {};
   const TimelineId timeline = state_.map()->index.timeline_id;
   std::vector<std::string> names, keys;
-  for (const auto& [name, layer] : layers_) {
-    if (layer.last_referenced_sequence >= uploaded_version_.sequence || !layer.file.expired()) continue;
+  for (const auto& [name, layer] : unreferenced_) {
+    if (layer.since_sequence > uploaded_version_.sequence || !layer.file.expired()) continue;
     names.push_back(name);
     keys.push_back(options_.remote->layer_prefix(timeline) + name);
   }
-  auto first_retained = indexes_.find(uploaded_version_);
+  MutexLock index_lock(index_mutex_);
+  std::vector<uint64_t> edit_ids;
+  for (const auto& [id, last_version] : edit_files_) {
+    if (last_version >= confirmed_version_) continue;
+    edit_ids.push_back(id);
+    keys.push_back(options_.remote->layer_prefix(timeline) + EditFile{id}.name());
+  }
+  auto first_retained = indexes_.find(confirmed_version_);
   for (size_t count = 1; count < kRetainedIndexes && first_retained != indexes_.begin(); ++count) --first_retained;
   for (auto index = indexes_.begin(); index != first_retained; ++index)
     keys.push_back(options_.remote->index_key(timeline, *index));
+  index_lock.unlock();
   if (!keys.empty()) HELIUM_TRY(options_.remote->store()->remove_many(keys));
-  for (const std::string& name : names) layers_.erase(name);
+  for (const std::string& name : names) unreferenced_.erase(name);
+  index_lock.lock();
+  for (const uint64_t id : edit_ids) edit_files_.erase(id);
   indexes_.erase(indexes_.begin(), first_retained);
   return {};
 }

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "pageserver/layer/store_state.h"
+#include "pageserver/layer/files/local_index.h"
 
 namespace helium::layer {
 namespace {
@@ -124,10 +124,18 @@ Result<bool> WarmCopy::download(const HeatMap& wanted, const RemoteTenant& remot
 }
 
 Status WarmCopy::download_index(const RemoteTenant& remote, const TimelineId& timeline, IndexVersion version) {
-  HELIUM_ASSIGN(const TimelineIndex index, remote.get_index(timeline, version));
+  IndexFiles files;
+  (void)read_index(*disk_, timeline_dir(timeline), &files);
+  std::set<std::string> present, listed;
+  for (const auto& [name, content] : files.edit_files) present.insert(name);
+  HELIUM_TRY(remote.get_index(timeline, version, &files));
+  for (const auto& [name, content] : files.edit_files) listed.insert(name);
+  for (const std::string& name : present) files.edit_files.erase(name);
   HELIUM_TRY(change_disk([&]() -> Status {
     HELIUM_TRY(disk_->make_dirs(timeline_dir(timeline) / "layers"));
-    return disk_->replace_file(timeline_dir(timeline) / "index", encode_timeline_index(index));
+    HELIUM_TRY(write_index(*disk_, timeline_dir(timeline), files));
+    return remove_edit_files(*disk_, timeline_dir(timeline),
+                             [&](const std::string& name) { return listed.contains(name); });
   }));
   resident_.timelines[timeline].index_version = version;
   is_saved_ = false;

@@ -1,6 +1,6 @@
 // WarmCopy is the directory in which a secondary keeps the indexes and layer extents that a tenant's heat map lists.
 //
-//   <dir>/timelines/TIMELINE/index   a copy of an index, next to an empty directory `layers`
+//   <dir>/timelines/TIMELINE/index   a copy of an index, next to its edit files and an empty directory `layers`
 //   <dir>/layers/TIMELINE.NAME       a sparse file of the layer's size
 //   <dir>/resident                   a heat map of what these files hold; it is replaced after they are synced
 //

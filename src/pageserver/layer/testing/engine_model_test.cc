@@ -33,12 +33,12 @@ class EngineModel : public ::testing::Test {
       EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
           << "seed " << seed << " gave a different outcome on a second run";
       for (const auto counter : {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions,
-                                 &Outcome::takeovers, &Outcome::reads})
+                                 &Outcome::takeovers, &Outcome::reads, &Outcome::overtaken_jobs})
         sum.*counter += outcome.*counter;
     }
     std::printf(
-        "%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
-        count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
+        "%lu schedules: %lu jobs (%lu overtaken), %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
+        count, sum.jobs, sum.overtaken_jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
   }
 
   static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
@@ -73,6 +73,9 @@ TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized
 TEST_F(EngineModel, SchedulesThatOnceFailedPreserveAllRetainedData) {
   EXPECT_EQ(run_schedule({.seed = 27809}).violation, "");
 }
+
+// Regression: two empty partitions were joined while a level 0 job wrote a delta for each.
+TEST_F(EngineModel, AJobOutlastsAJoinOfItsPartitions) { EXPECT_EQ(run_schedule({.seed = 1333}).violation, ""); }
 
 // Regression: files were removed in hash table order, which made the schedule nondeterministic.
 TEST_F(EngineModel, AScheduleThatWasNondeterministicRepeats) {

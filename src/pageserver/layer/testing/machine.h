@@ -32,6 +32,9 @@ enum class Bug {
   kLastBlockIsDead,        // images omit the last block of a fork
   kInheritedNotTruncated,  // a promoted branch does not truncate its ancestors' layers at the branch point
   kPromotionNotResumed,    // an unfinished promotion is not noticed after a restart
+  kJobReadsCurrentLayers,  // a job reads the current layers instead of those that it started with
+  kIndexBeforeEditFile,    // an edit file counts as uploaded while its upload is still in flight
+  kEditFileNotSynced,
   kCount,
 };
 
@@ -44,6 +47,7 @@ struct Simulation {
   MemoryStore objects;
   std::vector<std::function<Status()>> in_flight;  // uploads and removals that are still in flight
 
+  bool bug_changes_index() const { return bug == Bug::kInheritedNotTruncated || bug == Bug::kPromotionNotResumed; }
   uint64_t below(uint64_t bound) { return random() % bound; }
   bool one_in(uint64_t n) { return n > 0 && below(n) == 0; }
 };
@@ -58,6 +62,7 @@ class Machine final : public Disk, public ObjectStore {
   // If false, listing the tenant's ownership records (claims) repeats the previous result, which hides a takeover.
   bool sees_claims = true;
   std::function<void()> before_request;  // called before each object store request
+  std::function<void()> before_layer_upload;
 
   void drop_unsynced() { apply_power_loss(*root_); }
   void lose_disk() { root_ = std::make_shared<Node>(); }
@@ -68,7 +73,8 @@ class Machine final : public Disk, public ObjectStore {
 
   Result<std::unique_ptr<WritableFile>> create_file(const Path& path) override {
     HELIUM_TRY(step(ErrorCode::kNoSpace));
-    const auto file = std::make_shared<Node>(Node{.is_dir = false});
+    const auto file =
+        std::make_shared<Node>(Node{.is_dir = false, .is_edit_file = path.native().contains(EditFile::kNamePrefix)});
     HELIUM_TRY(change(path, {{}, path.filename(), file}));
     return std::make_unique<AppendedFile>(*this, file);
   }
@@ -119,8 +125,7 @@ class Machine final : public Disk, public ObjectStore {
   }
   Result<Bytes> read_all(const Path& path) override {
     HELIUM_ASSIGN(const auto file, find(path));
-    if (simulation_.bug == Bug::kInheritedNotTruncated || simulation_.bug == Bug::kPromotionNotResumed)
-      return read_index_with_bug(file->content);
+    if (simulation_.bug_changes_index()) return read_index_with_bug(file->content);
     return file->content;
   }
   Result<std::vector<Entry>> list_dir(const Path& path) override {
@@ -144,9 +149,11 @@ class Machine final : public Disk, public ObjectStore {
     const auto put = [&objects = simulation_.objects, key = std::string(key),
                       content = Bytes(content.begin(), content.end()),
                       mode] { return objects.put(key, content, mode); };
-    if (simulation_.bug != (key.contains("/layers/") ? Bug::kIndexBeforeLayers : Bug::kActWithoutIndex) ||
-        key.starts_with("claims/"))
-      return send(put);
+    const Bug late_put = key.contains(EditFile::kNamePrefix) ? Bug::kIndexBeforeEditFile
+                         : key.contains("/layers/")          ? Bug::kIndexBeforeLayers
+                                                             : Bug::kActWithoutIndex;
+    if (late_put == Bug::kIndexBeforeLayers && before_layer_upload) before_layer_upload();
+    if (simulation_.bug != late_put || key.starts_with("claims/")) return send(put);
     simulation_.in_flight.push_back(put);
     return {};
   }
@@ -182,7 +189,7 @@ class Machine final : public Disk, public ObjectStore {
     }
   };
   struct Node {
-    bool is_dir = true, is_synced = false;
+    bool is_dir = true, is_synced = false, is_edit_file = false;
     Bytes content;
     Names names, durable;
     std::vector<NameChange> changes;
@@ -200,7 +207,7 @@ class Machine final : public Disk, public ObjectStore {
     }
     Status sync() override {
       HELIUM_TRY(machine.step(ErrorCode::kIo));
-      file->is_synced = machine.simulation_.bug != Bug::kFileNotSynced;
+      file->is_synced = machine.simulation_.bug != (file->is_edit_file ? Bug::kEditFileNotSynced : Bug::kFileNotSynced);
       return {};
     }
   };
@@ -217,7 +224,8 @@ class Machine final : public Disk, public ObjectStore {
   Result<Bytes> read_index_with_bug(ByteView index_file) const {
     HELIUM_ASSIGN(TimelineIndex index, decode_timeline_index(index_file));
     if (simulation_.bug == Bug::kPromotionNotResumed) index.former_ancestor = {};
-    for (KeyPartition& partition : index.layout.partitions) {
+    for (size_t i = 0; i < index.layout.partitions.size(); ++i) {
+      KeyPartition& partition = index.layout.partitions.edit(i);
       if (!index.former_ancestor.is_valid() || partition.top_deltas() == 0) continue;
       LayoutEntry& top = partition.stack.back();
       top.covers.lsns =

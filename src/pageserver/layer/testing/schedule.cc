@@ -30,6 +30,7 @@ struct Opened {
   std::shared_ptr<TimelineStore> store;
   std::unique_ptr<ToyReader> reader;
   Lsn last_lsn;
+  std::vector<StartedJob> jobs{};
 };
 
 struct Pageserver {
@@ -58,7 +59,10 @@ class World {
                        .min_gain_bytes = 100,
                        .max_chain_records = 3 + uint32_t(simulation_.below(9)),
                        .deep_ancestors = 1 + simulation_.below(3),
-                       .deep_reads = 64};
+                       .deep_reads = 64,
+                       .remembered_items = schedule.seed % 5 == 0 ? 4096u : 0u};
+    if (schedule.seed % 6 < 3 && !simulation_.bug_changes_index())
+      options_.inline_index_bytes = schedule.seed % 3 * 300;
     for (Pageserver& server : servers_) {
       server = {std::make_shared<Machine>(simulation_), &server == &servers_[0] ? "a" : "b"};
       server.machine->before_request = [this, &server] {
@@ -197,6 +201,7 @@ class World {
     // The store must refuse to run jobs while an ancestor has not reached the branch point.
     for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i)
       (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
+    if (!opened.jobs.empty() && simulation_.one_in(5)) finish_job(server, branch, opened);
     if (choice < 36) {
       for (uint64_t i = simulation_.below(14); i > 0; --i)
         branch.wal.push_back(next_record(branch.wal.back(), simulation_));
@@ -206,9 +211,7 @@ class World {
       if (!simulation_.one_in(6)) (void)store.writer().flush_and_wait();
     } else if (choice < 56) {
       const Lsn upto = simulation_.one_in(4) ? store.disk_consistent_lsn() : Lsn();
-      for (uint64_t i = 1 + simulation_.below(8);
-           i > 0 && store.compactor().run_job({upto, choice % 2 == 0 ? upto : Lsn()}).value_or(false);)
-        --i;
+      run_jobs(server, branch, opened, {upto, choice % 2 == 0 ? upto : Lsn()});
     } else if (choice < 68) {
       if (!server.tenant->check_gc_allowed()) return;
       branch.cutoff_lsn = std::max(branch.cutoff_lsn, std::min(recent(branch).lsn, store.disk_consistent_lsn()));
@@ -217,7 +220,12 @@ class World {
               .advance_gc_cutoff(branch.cutoff_lsn, simulation_.bug == Bug::kLeaseNotRetained ? INT64_MAX : now_)
               .has_value();
     } else if (choice < 78) {
+      // Without an earlier upload, the lease would wait for this one.
+      server.machine->before_layer_upload = [&] {
+        if (store.remote().remote_consistent_lsn().is_valid() && simulation_.one_in(4)) lease(branch, store);
+      };
       (void)store.remote().upload();
+      server.machine->before_layer_upload = nullptr;
       branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote().remote_consistent_lsn());
     } else if (choice < 80) {
       store.remote().evict();
@@ -228,13 +236,50 @@ class World {
     } else if (choice < 88) {
       damage(server, store);
     } else if (choice < 91) {
-      const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(simulation_.below(4000))};
-      if (store.history().lease(lease)) branch.leases.push_back(lease);
+      lease(branch, store);
     } else if (choice < 97) {
       if (branch.state == Branch::State::kExists && branches_.size() < 6) create(server, &branch);
     } else if (server.timelines.size() > 1) {
       remove(server, branch);
     }
+  }
+
+  void lease(Branch& branch, TimelineStore& store) {
+    const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(simulation_.below(4000))};
+    if (store.history().lease(lease)) branch.leases.push_back(lease);
+  }
+
+  void run_jobs(Pageserver& server, const Branch& branch, Opened& opened, const CompactionRequest& request) {
+    Compactor& compactor = opened.store->compactor();
+    for (uint64_t i = 1 + simulation_.below(12); i > 0; --i) {
+      if (schedule_.seed % 7 > 1 && simulation_.one_in(3)) {
+        if (std::optional<StartedJob> job = compactor.start_job(request)) opened.jobs.push_back(std::move(*job));
+      } else if (const Result<bool> ran_job = compactor.run_job(request); !ran_job.value_or(true)) {
+        if (opened.jobs.empty()) return without_failures([&] { check_nothing_is_due(opened); });
+        finish_job(server, branch, opened);
+      }
+    }
+  }
+
+  void finish_job(Pageserver& server, const Branch& branch, Opened& opened) {
+    std::swap(opened.jobs[simulation_.below(opened.jobs.size())], opened.jobs.back());
+    outcome_.overtaken_jobs +=
+        opened.jobs.back().map->index.layout.partitions != opened.store->index()->layout.partitions;
+    const Status finished = opened.store->compactor().finish_job(opened.jobs.back());
+    if (!finished && finished.error().message.contains("waiting for its ancestor")) return;
+    opened.jobs.pop_back();
+    if (finished || !is_owner(server) || branch.state != Branch::State::kExists) return;
+    if (finished.error().code == ErrorCode::kLsnTooOld || finished.error().message.contains("invalid layer layout"))
+      require_ok(finished);
+  }
+
+  // Compares the store's picker, which follows changes, with one that examines everything.
+  void check_nothing_is_due(const Opened& opened) {
+    const std::shared_ptr<const TimelineIndex> index = opened.store->index();
+    const Result<LiveBlocks> live = opened.reader->live_blocks(KeyRange::all(), index->compacted_lsn());
+    if (const auto job =
+            CompactionPicker().pick({*index, options_.limits, {}, {}, [&] { return live ? &*live : nullptr; }}))
+      report_violation(std::string("the picker has overlooked a job of kind ") + to_string(job->kind));
   }
 
   const Record& recent(const Branch& branch) {
@@ -385,8 +430,10 @@ class World {
     }
     require_ok(store.remote().upload());
     const Layout layout = store.index()->layout;
+    uint64_t weight = 0;
+    for (const KeyPartition& partition : layout.partitions) weight += data_weight(partition);
     const auto is_deep = [&](const KeyPartition& partition) {
-      return partition.top_deltas() > allowed_deltas(layout, options_.limits);
+      return partition.top_deltas() > allowed_deltas(weight, options_.limits);
     };
     if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.partitions, is_deep))
       report_violation("too many files for a read");

@@ -2,8 +2,9 @@
 // schedule derived from a seed.
 //
 // The steps are WAL ingest, flushes, jobs, cutoffs, leases, branches, promotions, deletions, uploads, evictions,
-// archiving, file damage, kills, power losses, lost disks, and takeovers between any two object store requests. The
-// model checks that:
+// archiving, file damage, kills, power losses, lost disks, and takeovers between any two object store requests. A job
+// may start in one step and finish many steps later. In half of the schedules, the index has edit files. The model
+// checks that:
 // - Every read, by the owner or not, returns the correct data or an error.
 // - The owner can read everything that must be retained: the retention period, branch points and leases. It never needs
 //   WAL that was reported as safe to drop.
@@ -31,6 +32,7 @@ struct Outcome {
   std::string violation;  // empty if all checks passed
   uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0,
            reads = 0;
+  uint64_t overtaken_jobs = 0;  // jobs during which another job changed the partitions
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 

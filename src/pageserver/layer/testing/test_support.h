@@ -61,7 +61,7 @@ class TestInterpreter final : public Interpreter {
   explicit TestInterpreter(std::function<Result<Bytes>(const Key&, Lsn)> page) : page_(std::move(page)) {}
   bool is_ready() const override { return true; }
   Result<Bytes> page(const Key& key, Lsn at) const override { return page_(key, at); }
-  Result<LiveBlocks> live_blocks(Lsn) const override {
+  Result<LiveBlocks> live_blocks(const KeyRange&, Lsn) const override {
     LiveBlocks live;
     live.add({Key::slru_block({pg::SlruKind::kClog, 0}, 0), Key::slru_block({pg::SlruKind::kClog, 0}, 32)});
     for (const uint32_t relnode : {1, 1259}) live.add(KeyRange::rel_blocks(test_rel(relnode), 0, 1000));

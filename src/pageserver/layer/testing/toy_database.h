@@ -9,6 +9,7 @@
 #include "pageserver/layer/interpreter.h"
 #include "pageserver/layer/testing/machine.h"
 #include "pageserver/layer/store.h"
+#include <thread>
 
 namespace helium::layer::model {
 
@@ -125,8 +126,13 @@ class ToyReader final : public Interpreter {
     if (page == kRefused && bug_ != Bug::kRefusedBecomesPage) return fail(ErrorCode::kRedo, "refused");
     return padded(page | 1);
   }
-  Result<LiveBlocks> live_blocks(Lsn at) const override {
-    HELIUM_ASSIGN(const Database database, sizes(at));
+  Result<LiveBlocks> live_blocks(const KeyRange& keys, Lsn at) const override {
+    Result<Database> read;
+    if (bug_ == Bug::kJobReadsCurrentLayers)
+      std::thread([&] { read = sizes(at, keys); }).join();
+    else
+      read = sizes(at, keys);
+    HELIUM_ASSIGN(const Database database, std::move(read));
     LiveBlocks live;
     for (const auto& [key, relation] : database) {
       live.add(KeyRange::rel_blocks(
@@ -147,9 +153,9 @@ class ToyReader final : public Interpreter {
   }
 
  private:
-  Result<Database> sizes(Lsn at) const {
+  Result<Database> sizes(Lsn at, const KeyRange& keys = KeyRange::all()) const {
     Database database;
-    HELIUM_TRY(store_.reader().scan_latest(KeyRange::all_of(KeyKind::kRelSize), at,
+    HELIUM_TRY(store_.reader().scan_latest(KeyRange::all_of(KeyKind::kRelSize).intersect(keys), at,
                                            [&](const Key& key, const Version& version) {
                                              database[key] = {load<Size>(version.bytes.data()), {}, version.lsn};
                                              return true;
