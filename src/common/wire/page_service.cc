@@ -207,7 +207,7 @@ Result<ClientMessage> decode_progress_request(FrameReader& in) {
 }
 
 Result<ServerMessage> decode_progress_reply(FrameReader& in) {
-  const ProgressReply message{in.u64(), in.lsn(), in.lsn(), in.lsn()};
+  const ProgressReply message{in.u64(), in.lsn(), in.lsn(), in.lsn(), in.remaining() > 0 ? in.u32() : 0};
   if (!in.complete()) return malformed("ProgressReply");
   return message;
 }
@@ -469,6 +469,7 @@ Bytes encode(const ProgressReply& message) {
   FrameWriter out(PageMessageType::kProgressReply);
   out.u64(message.request_id);
   for (const Lsn lsn : {message.received_lsn, message.flushed_lsn, message.uploaded_lsn}) out.lsn(lsn);
+  if (message.compaction_debt > 0) out.u32(message.compaction_debt);
   return out.finish();
 }
 

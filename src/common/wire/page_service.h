@@ -195,7 +195,8 @@ struct ProgressReply {
   uint64_t request_id = 0;
   Lsn received_lsn;
   Lsn flushed_lsn;
-  Lsn uploaded_lsn;  // Also 0 if the pageserver no longer owns the tenant and has stopped uploading.
+  Lsn uploaded_lsn;              // Also 0 if the pageserver no longer owns the tenant and has stopped uploading.
+  uint32_t compaction_debt = 0;  // The number of excess layer files that wait for compaction.
   friend bool operator==(const ProgressReply&, const ProgressReply&) = default;
 };
 

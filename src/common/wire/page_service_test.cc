@@ -256,6 +256,13 @@ TEST(PageService, ProgressTravelsAsInVersion3) {
     EXPECT_FALSE(decode_server_message(header_of(reply).type, payload_of(reply).first(size)));
 }
 
+TEST(PageService, ACompactionDebtFollowsThePositions) {
+  const ProgressReply progress{9, Lsn(0x3000), Lsn(0x2000), Lsn(0x1000), 5};
+  const Bytes reply = encode(progress);
+  EXPECT_EQ(as_text(payload_of(reply).subspan(32)), std::string_view("\5\0\0\0", 4));
+  EXPECT_EQ(server_round_trip<ProgressReply>(reply), progress);
+}
+
 TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
   std::ifstream file(source_path("tests/compat/page_service_hello_v4.bin"), std::ios::binary);
   const std::string golden{std::istreambuf_iterator<char>(file), {}};

@@ -77,6 +77,9 @@ void print_backpressure(json& pressure) {
   if (const std::string cause = cell_text(pressure["slowed_by"]); pressure.contains(cause)) {
     print_line("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver has not {} {} of it",
                1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, display_size(pressure[cause]["lag_bytes"]));
+  } else if (cause == "compaction") {
+    print_line("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver's compaction lags",
+               1000 * seconds_of(pressure["delay_seconds_per_mb"]));
   } else {
     print_line("writers      not slowed{}",
                pressure["received"]["lsn"].is_null() ? ": the pageserver has not reported its position" : "");

@@ -237,7 +237,7 @@ void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
 
 json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
   const Backpressure pressure = throttle.pressure();
-  json out{{"slowed_by", pressure.cause ? json(kLagNames[*pressure.cause]) : json()},
+  json out{{"slowed_by", pressure.slowed_by() ? json(pressure.slowed_by()) : json()},
            {"delay_seconds_per_mb", pressure.delay_per_mb.count()},
            {"waited_seconds", throttle.waited().count()}};
   for (const LagKind kind : kLagKinds) {

@@ -30,7 +30,8 @@ Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string
   return {};
 }
 
-Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions) {
+Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions,
+                                  uint32_t compaction_debt) {
   Backpressure pressure{.positions = positions};
   double x = 0;
   for (const LagKind kind : kLagKinds) {
@@ -43,6 +44,12 @@ Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn,
     pressure.cause = kind;
   }
   pressure.delay_per_mb = x < 1 ? std::min(Seconds(0.2 * x * x / (1 - x)), kLongestDelayPerMb) : kLongestDelayPerMb;
+  constexpr Seconds kDelayPerMbAndFile{0.01};
+  const Seconds debt_delay = std::min(compaction_debt * kDelayPerMbAndFile, kLongestDelayPerMb);
+  if (debt_delay > pressure.delay_per_mb && !limits[kReceivedLag].is_off()) {
+    pressure.delay_per_mb = debt_delay;
+    pressure.cause.reset();
+  }
   return pressure;
 }
 

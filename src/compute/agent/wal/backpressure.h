@@ -45,11 +45,19 @@ struct Backpressure {
   // The LSNs that the pageserver has received, flushed and uploaded. 0 means unknown and counts as no lag.
   ByLag<Lsn> positions;
   ByLag<uint64_t> lag_bytes{};
-  std::optional<LagKind> cause;  // Empty if WAL is not slowed.
+  std::optional<LagKind> cause;  // The lag that determines the delay, if a lag does.
   Seconds delay_per_mb{0};
+
+  // Returns the name of that lag, or "compaction", or null if WAL is not slowed.
+  const char* slowed_by() const {
+    return cause ? kLagNames[*cause] : delay_per_mb > Seconds(0) ? "compaction" : nullptr;
+  }
 };
-// Computes the lags and the resulting delay from the commit LSN and the pageserver's positions.
-Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions);
+// Computes the lags and the resulting delay from the commit LSN and the pageserver's positions and compaction debt
+// (wire::ProgressReply). The debt counts unless the limit of the received lag is off, because that lag is what it leads
+// to.
+Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions,
+                                  uint32_t compaction_debt = 0);
 
 // Tracks how much WAL has been sent without its backpressure delay having elapsed yet. WAL is sent first and later
 // writers are delayed for it, so a record of any size is sent at once. The delay per megabyte is the current one, not

@@ -87,5 +87,23 @@ TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
   }
 }
 
+// A writer of 200 MB/s fills level 0 files of 64 MB, and compaction removes four at a time. Flushes would stop at 20.
+TEST(Backpressure, ACompactionDebtSlowsTheWriterToTheSpeedOfCompaction) {
+  for (const double compaction_rate : {12.0, 30.0, 100.0}) {
+    double level0_mb = 0, job_mb = 0;
+    for (int tick = 0; tick < 10'000; ++tick) {  // of 100 ms
+      const auto files = static_cast<uint32_t>(level0_mb / 64);
+      const Backpressure pressure = compute_backpressure(kDefaultLagLimits, Lsn(8), {}, std::max(files, 8u) - 8);
+      ASSERT_STREQ(pressure.slowed_by(), files > 8 ? "compaction" : nullptr);
+      const double rate = 1 / std::max(0.005, pressure.delay_per_mb.count());
+      ASSERT_GE(rate, compaction_rate / 3);
+      ASSERT_LT(files, 20u);
+      level0_mb += rate / 10;
+      if (files >= 4 && (job_mb += compaction_rate / 10) >= 256) level0_mb -= std::exchange(job_mb, 0);
+    }
+  }
+  EXPECT_FALSE(compute_backpressure({}, Lsn(8), {}, 5).slowed_by());
+}
+
 }  // namespace
 }  // namespace helium::agent

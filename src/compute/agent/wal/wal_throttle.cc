@@ -19,7 +19,8 @@ constexpr Seconds kShortestPause{0.001}, kLongestPause{0.02};
 Backpressure WalThrottle::pressure() const {
   const wire::ProgressReply progress = client_.progress();
   return compute_backpressure(is_disabled_ ? ByLag<LagLimit>() : limits_, proposer_.commit_lsn(),
-                              {progress.received_lsn, progress.flushed_lsn, progress.uploaded_lsn});
+                              {progress.received_lsn, progress.flushed_lsn, progress.uploaded_lsn},
+                              progress.compaction_debt);
 }
 
 void WalThrottle::throttle(uint64_t bytes, walclient::WalProposer::Loop& loop) {
@@ -40,7 +41,7 @@ void WalThrottle::poll_pageserver() {
   if (now - polled_at_ < kPollWhileLagging) return;
   polled_at_ = now;
   const Backpressure current = pressure();
-  if (current.cause || current.lag_bytes[kReceivedLag] > 0 || now - requested_at_ >= kPollWhileIdle)
+  if (current.slowed_by() || current.lag_bytes[kReceivedLag] > 0 || now - requested_at_ >= kPollWhileIdle)
     send_progress_request(now, current);
   log_transitions(now, current);
 }
@@ -76,6 +77,8 @@ void WalThrottle::log_transitions(Clock::time_point now, const Backpressure& cur
     log::info(
         "throttling writes because the pageserver lags",
         {{"lag", kLagNames[*cause]}, {"bytes", current.lag_bytes[*cause]}, {"soft_bytes", limits_[*cause].soft_bytes}});
+  } else if (current.slowed_by()) {
+    if (!std::exchange(slowed_at_, now)) log::info("throttling writes because the pageserver's compaction lags");
   } else if (slowed_at_ && now - *slowed_at_ >= kQuietPeriod) {
     slowed_at_.reset();
     log::info("writes are no longer throttled", {{"waited_seconds_total", waited().count()}});
