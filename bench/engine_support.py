@@ -112,11 +112,11 @@ class WalReplayer(socketserver.ThreadingTCPServer):
                 send(b"d", b"k" + struct.pack(">QQB", end, 0, 0))
 
 
-def plot(path, x_label, x_values, lines):
-    """`lines` maps the title of each curve to its microseconds at each of `x_values`."""
+def plot(path, x_label, x_values, lines, y_label="GetPage, µs"):
+    """`lines` maps the title of each curve to its value at each of `x_values`."""
     data = "\n".join(" ".join(map(str, row)) for row in zip(x_values, *lines.values()))
     curves = ", ".join(f"$data using 0:{i}:xtic(1) with linespoints lw 2 pt 7 title '{title}'" for i, title in enumerate(lines, 2))
     subprocess.run("gnuplot", check=True, text=True, input=f"""$data << END\n{data}\nEND
         set terminal svg size 640,320 font 'sans,12' background 'white'; set output '{path}'
-        set xlabel '{x_label}'; set ylabel 'GetPage, µs'; set yrange [0:*]; set offsets 0.1, 0.1; set grid ytics; set key outside
+        set xlabel '{x_label}'; set ylabel '{y_label}'; set yrange [0:*]; set offsets 0.1, 0.1; set grid ytics; set key outside
         plot {curves}""")
