@@ -1,5 +1,6 @@
 """A small S3 server for tests. It keeps one bucket in memory, verifies signatures and checksums, and injects faults.
 It also issues temporary keys, as an instance metadata service and as a security token service.
+It can be as slow as a real store (slow_down), and it counts and prices the requests (take_usage).
 
 It shares no code with the client, and test_s3.py runs the same tests against it and against Ceph. When run as a
 program, it evaluates each input line as an expression and prints the value, until its input ends
@@ -7,11 +8,13 @@ program, it evaluates each input line as an expression and prints the value, unt
 """
 
 import base64
+import bisect
 import calendar
 import collections
 import hashlib
 import hmac
 import http.server
+import itertools
 import json
 import re
 import socket
@@ -39,6 +42,32 @@ FAULTS = {  # an HTTP status such as "503" is also a fault, and rejects the requ
     "web_page": "status 200 and some HTML",
 }
 Object = collections.namedtuple("Object", "content headers")
+# A finished request. `verb` is a key of DOLLARS, `key` is the object or the listed prefix, and the times are monotonic seconds.
+Request = collections.namedtuple("Request", "verb key bytes begin end")
+DOLLARS = {"PUT": 5e-6, "LIST": 5e-6, "GET": 4e-7, "HEAD": 4e-7, "DELETE": 0}  # for one request to S3 Standard
+AREAS = "markers", "claims", "layers", "index", "tail", "horizon", "wal", "control", "audit", "charts"
+
+
+class Usage(list):
+    """A list of Requests."""
+
+    def only(self, pattern):
+        """Returns the requests in whose "VERB key" the regular expression occurs, for example "GET .*/layers/"."""
+        return Usage(each for each in self if re.search(pattern, f"{each.verb} {each.key}"))
+
+    def bytes(self):
+        return sum(each.bytes for each in self)
+
+    def dollars(self):
+        return sum(DOLLARS[each.verb] for each in self)
+
+    def most_at_once(self):
+        steps = sorted([(each.begin, 1) for each in self] + [(each.end, -1) for each in self])
+        return max(itertools.accumulate(step for _, step in steps), default=0)
+
+    def kinds(self):
+        """Returns the number of requests of each kind, such as "LIST markers"."""
+        return collections.Counter(f"{each.verb} {next((area for area in AREAS if f'{area}/' in each.key), 'other')}" for each in self)
 
 
 class S3Error(Exception):
@@ -98,6 +127,19 @@ class S3Server(socketserver.ThreadingTCPServer):
         self.objects, self.uploads = {}, {}
         self.requests = []  # "METHOD /bucket/key?query"
         self.connections = self.injected = 0
+        self.latency_ms = self.stream_mb_per_s = 0  # 0 means no delay
+        self.usage = Usage()
+        self.invented_keys = []  # sorted keys that listings show with a size of 16 MB, although no such object is stored
+
+    def slow_down(self, latency_ms=30, stream_mb_per_s=80):
+        """Sets the time to the first byte and the speed of each request. Any number of requests may run at once."""
+        self.set(latency_ms=latency_ms, stream_mb_per_s=stream_mb_per_s)
+
+    def take_usage(self):
+        """Returns the requests that have finished since the last call."""
+        with self.lock:
+            usage, self.usage = self.usage, Usage()
+        return usage
 
     def set(self, **members):
         vars(self).update(members)
@@ -155,10 +197,15 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if self.fault == "stall":
             healed.wait()
             return
+        begin = time.monotonic()
+        self.delay(len(self.body))  # an object exists only when all of it has arrived
         try:
             status, headers, body = self.handle_s3_request(unquote(path))
         except S3Error as error:
             status, headers, body = error.response
+        response_bytes = 0 if self.command == "HEAD" else len(body)
+        self.delay(response_bytes)
+        self.count(unquote(path), len(self.body) + response_bytes, begin)
         if self.fault == "lost":
             return
         if self.fault == "lost_as_500":
@@ -172,6 +219,18 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(body[:len(body) // 2] if self.fault == "cut" else body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def delay(self, size):
+        """Waits as long as `size` bytes take in one direction."""
+        speed = self.server.stream_mb_per_s
+        if seconds := self.server.latency_ms / 2000 + (speed and size / 2**20 / speed):
+            time.sleep(seconds)
+
+    def count(self, path, size, begin):
+        verb = "LIST" if "list-type" in self.query else "DELETE" if "delete" in self.query else self.command.replace("POST", "PUT")
+        key = self.query.get("prefix", path[1:].partition("/")[2])
+        with self.server.lock:
+            self.server.usage.append(Request(verb, key, size, begin, time.monotonic()))
 
     def handle_s3_request(self, path):
         if self.fault.isdigit():
@@ -308,11 +367,15 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def list(self):
         assert self.query["list-type"] == "2"
         mark = "+/=&"  # forces a continuation token to be escaped in both directions
-        after = self.query.get("continuation-token", mark)[len(mark):]
-        keys = [key for key in self.server.keys(self.query.get("prefix", "")) if key > after and self.server.flaw != "stale_lists"]
+        after = self.query.get("continuation-token", mark + self.query.get("start-after", ""))[len(mark):]
+        prefix, invented = self.query.get("prefix", ""), self.server.invented_keys
+        first = bisect.bisect_left(invented, max(prefix, after))
+        sizes = {key: 16 << 20 for key in invented[first:first + 1002] if key.startswith(prefix)}
+        sizes |= {key: len(self.server.objects[key].content) for key in self.server.keys(prefix)}
+        keys = [key for key in sorted(sizes) if key > after and self.server.flaw != "stale_lists"]
         page = keys[:min(int(self.query.get("max-keys", 1000)), 1000)]
         inner_xml = _fields(IsTruncated="false") if page == keys else _fields(IsTruncated="true", NextContinuationToken=mark + page[-1])
-        inner_xml += "".join(f"<Contents>{_fields(Key=key, Size=len(self.server.objects[key].content))}</Contents>" for key in page)
+        inner_xml += "".join(f"<Contents>{_fields(Key=key, Size=sizes[key])}</Contents>" for key in page)
         return 200, {}, _document("ListBucketResult", inner_xml)
 
     def multipart(self, key):
