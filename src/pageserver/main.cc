@@ -133,7 +133,8 @@ Status set_storage_options(const Arguments& arguments, Marker::Options marker, T
                 open_store(arguments.object_store, [](const Error&) {}));
   if (arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
     marker.node = arguments.marker_node;
-    options.check_marker = std::bind_front(&Marker::check, std::make_shared<Marker>(options.object_store, marker));
+    options.check_marker =
+        std::bind_front(&Marker::shared_check, std::make_shared<Marker>(options.object_store, marker));
   }
   return {};
 }

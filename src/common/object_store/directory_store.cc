@@ -86,27 +86,32 @@ void remove_abandoned_uploads(const fs::path& uploads) {
   }
 }
 
-Status list_dir(const fs::path& dir, const std::string& key_prefix, std::string_view key_filter,
-                std::vector<ObjectInfo>& found) {
-  std::error_code error;
+// Appends objects to `found` in the order of their keys, until it has `limit`. Of the others, it reads only the names.
+Status list_dir(const fs::path& dir, const std::string& key_prefix, std::string_view key_filter, std::string_view after,
+                size_t limit, std::vector<ObjectInfo>& found) {
+  std::vector<std::string> keys;  // That of a directory ends with a slash.
+  std::error_code error, ignored;
   for (fs::directory_iterator entry(dir, error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename().string();
-    if (name.front() == '.') continue;
-    const std::string key = key_prefix + name;
-    if (!key.starts_with(key_filter)) continue;
-    struct stat status{};
-    if (::stat(entry->path().c_str(), &status) != 0) {
-      if (errno == ENOENT) continue;  // The entry was removed concurrently.
-      return fail_errno(fmt::format("list '{}'", entry->path().string()), errno);
-    }
-    if (S_ISDIR(status.st_mode)) {
-      HELIUM_TRY(list_dir(entry->path(), key + "/", key_filter, found));
-    } else {
-      found.push_back({key, static_cast<uint64_t>(status.st_size)});
-    }
+    std::string key = key_prefix + name;
+    if (name.front() == '.' || !key.starts_with(key_filter)) continue;
+    if (entry->is_directory(ignored)) key += '/';
+    if (key > after || (key.ends_with('/') && after.starts_with(key))) keys.push_back(std::move(key));
   }
   if (error && error != std::errc::no_such_file_or_directory && error != std::errc::not_a_directory) {
     return fail_errno(fmt::format("list '{}'", dir.string()), error.value());
+  }
+  std::ranges::sort(keys);
+  for (const std::string& key : keys) {
+    if (found.size() == limit) break;
+    const fs::path path = dir / key.substr(key_prefix.size());
+    if (key.ends_with('/')) {
+      HELIUM_TRY(list_dir(path, key, key_filter, after, limit, found));
+    } else if (struct stat status{}; ::stat(path.c_str(), &status) == 0) {
+      found.push_back({key, static_cast<uint64_t>(status.st_size)});
+    } else if (errno != ENOENT) {  // The entry may have been removed concurrently.
+      return fail_errno(fmt::format("list '{}'", path.string()), errno);
+    }
   }
   return {};
 }
@@ -329,14 +334,14 @@ Result<uint64_t> DirectoryStore::size(std::string_view key) {
   return static_cast<uint64_t>(status.st_size);
 }
 
-Result<std::vector<ObjectInfo>> DirectoryStore::list(std::string_view prefix) {
+Result<std::vector<ObjectInfo>> DirectoryStore::list_after(std::string_view prefix, std::string_view after,
+                                                           size_t limit) {
   HELIUM_TRY(check_store_exists());
   std::vector<ObjectInfo> found;
   const std::string prefix_dir(dir_of(prefix));
   if (!prefix_dir.empty() && !check_object_key(prefix_dir)) return found;  // No valid key has this prefix.
-  HELIUM_TRY(list_dir(dir_ / prefix_dir, prefix_dir.empty() ? "" : prefix_dir + "/", prefix, found));
+  HELIUM_TRY(list_dir(dir_ / prefix_dir, prefix_dir.empty() ? "" : prefix_dir + "/", prefix, after, limit, found));
   HELIUM_TRY(check_store_exists());  // A store that disappeared during the listing must not be reported as empty.
-  std::ranges::sort(found, {}, &ObjectInfo::key);
   return found;
 }
 

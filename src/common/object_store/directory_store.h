@@ -43,7 +43,8 @@ class DirectoryStore : public ObjectStore {
   Result<Bytes> get(std::string_view key) override;
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override;
   Result<uint64_t> size(std::string_view key) override;
-  Result<std::vector<ObjectInfo>> list(std::string_view prefix) override;
+  Result<std::vector<ObjectInfo>> list(std::string_view prefix) override { return list_after(prefix, "", SIZE_MAX); }
+  Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit) override;
   Status remove(std::string_view key) override;
   Status remove_many(std::span<const std::string> keys) override;
   void cancel() override { is_canceled_ = true; }  // Affects only put_from(). The other calls are short.

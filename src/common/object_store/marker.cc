@@ -22,6 +22,9 @@ namespace {
 constexpr std::string_view kMarkerHeader = "helium marker 1\n";
 // Several old records are retained, because a listing could otherwise miss both a new record and its predecessor.
 constexpr size_t kRetainedMarkerRecords = 4;
+constexpr uint64_t kRenewalsPerListing = 6;  // A listing costs as much as twelve reads.
+// The other processes wait this much longer than the one that added the last record, so that only one makes requests.
+constexpr std::chrono::milliseconds kOtherRenewerDelay{1000};
 constexpr int kMarkerReadAttempts = 3;
 
 constexpr std::string_view kRevokedIdentity = "revoked";  // The dir_identity of a record that no directory owns.
@@ -124,15 +127,15 @@ class FencedStore final : public ObjectStore {
       : store_(std::move(store)), marker_(std::move(marker)) {}
 
   Status put(std::string_view key, ByteView content, PutMode mode) override {
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->put(key, content, mode);
   }
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override {
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->put_from(key, size, read);
   }
   Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->put_or_link(key, content, file);
   }
   bool link_from_file(std::string_view key, const std::string& file) override {
@@ -140,16 +143,16 @@ class FencedStore final : public ObjectStore {
   }
   bool link_to_file(std::string_view key, const std::string& file) override { return store_->link_to_file(key, file); }
   Status copy(std::string_view from, std::string_view to) override {
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->copy(from, to);
   }
   Status remove(std::string_view key) override {
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->remove(key);
   }
   Status remove_many(std::span<const std::string> keys) override {
     if (keys.empty()) return {};
-    HELIUM_TRY(marker_->check());
+    HELIUM_TRY(marker_->shared_check());
     return store_->remove_many(keys);
   }
   Result<Bytes> get(std::string_view key) override { return store_->get(key); }
@@ -158,6 +161,9 @@ class FencedStore final : public ObjectStore {
   }
   Result<uint64_t> size(std::string_view key) override { return store_->size(key); }
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override { return store_->list(prefix); }
+  Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit) override {
+    return store_->list_after(prefix, after, limit);
+  }
   void cancel() override { store_->cancel(); }
   std::string describe() const override { return store_->describe(); }
 
@@ -320,7 +326,7 @@ Result<MarkerRecord> Marker::save_local(MarkerRecord record) const {
   const SharedDir dir(local_dir());
   record.dir = options_.cluster.dir;
   record.dir_identity = identity_of_dir(local_dir());
-  record.nonce = random_u64();
+  last_nonce_ = record.nonce = random_u64();
   record.time = marker_clock_now();
   const std::filesystem::path path = dir.path() / marker_name(record.version);
   const std::filesystem::path temporary = fmt::format("{}.{:016x}", path.string(), record.nonce);
@@ -374,6 +380,22 @@ Status Marker::check() {
   return {};
 }
 
+Status Marker::shared_check() {
+  MutexLock lock(check_mutex_);
+  if (const auto running = running_check_) {
+    while (!running->has_value()) check_ended_.wait(lock);
+    return **running;
+  }
+  running_check_ = std::make_shared<std::optional<Status>>();
+  lock.unlock();
+  const Status result = check();
+  lock.lock();
+  running_check_->emplace(result);
+  running_check_.reset();
+  check_ended_.notify_all();
+  return result;
+}
+
 Status Marker::renew(bool is_stopping) {
   // Read the disk before the store. The store then has at least the predecessor of `local`, unless it lost objects.
   HELIUM_ASSIGN(const std::optional<MarkerRecord> local, newest_local());
@@ -399,12 +421,40 @@ Status Marker::renew(bool is_stopping) {
   return {};
 }
 
+// This cannot make a fenced directory the owner. Within the incarnation, the owner's records have taken the next name,
+// or `local` was removed. A record of a later incarnation stays the highest.
+Result<bool> Marker::extend(const MarkerRecord& local) {
+  const auto key = [&](MarkerVersion version) { return marker_prefix(marker_owner(options_)) + marker_name(version); };
+  const Result<Bytes> takeover = store_->get(key({options_.node != 0 ? UINT32_MAX : local.version.incarnation + 1, 1}));
+  if (takeover) return false;
+  if (takeover.error().code != ErrorCode::kNotFound) return fail(takeover.error());
+  // A new record would otherwise hide that the store has lost objects.
+  const Result<Bytes> stored = store_->get(key(local.version));
+  if (!stored || as_text(*stored) != encode_marker(local)) return false;
+  HELIUM_ASSIGN(const MarkerRecord record,
+                save_local({.version = {local.version.incarnation, local.version.counter + 1},
+                            .previous = local.version,
+                            .store_id = local.store_id,
+                            .interval = options_.interval}));
+  HELIUM_TRY(sync_dir(SharedDir(local_dir()).path()));
+  return store_->put(key(record.version), as_bytes(encode_marker(record)), PutMode::kIfAbsent).has_value();
+}
+
 Status Marker::renew_if_due() {
   HELIUM_ASSIGN(const std::optional<MarkerRecord> local, newest_local());
-  const Timestamp now = marker_clock_now();
-  const bool is_recent =
-      local && local->time <= now && now - std::min(local->interval, options_.interval) < local->time;
-  return has_renewed_ && is_recent ? Status() : renew();
+  if (has_renewed_ && local) {
+    const Timestamp now = marker_clock_now();
+    std::chrono::milliseconds wait = std::min(local->interval, options_.interval);
+    if (local->nonce != last_nonce_) wait += std::min(wait, kOtherRenewerDelay);
+    if (local->time <= now && now - wait < local->time) return {};
+    if (may_extend_ && local->version.counter % kRenewalsPerListing != 0) {
+      HELIUM_ASSIGN(const bool is_extended, extend(*local));
+      if (is_extended) return {};
+    }
+  }
+  const Status renewed = renew();
+  may_extend_ = renewed.has_value();
+  return renewed;
 }
 
 Result<uint32_t> Marker::take_over() {

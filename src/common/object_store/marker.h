@@ -26,6 +26,7 @@
 #include "common/base/timestamp.h"
 #include "common/object_store/location.h"
 #include "common/object_store/object_store.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium {
 
@@ -77,9 +78,12 @@ class Marker {
 
   // Succeeds if this directory may write to the store. It costs two requests. The first call also adds a record.
   Status check();
+  // Like check(), but a call that arrives while another one runs gets the result of that one.
+  Status shared_check();
   // Adds a record if this directory may write. `is_stopping` tells a later restore that it need not wait for long.
   Status renew(bool is_stopping = false);
-  // Calls renew() unless a process of this cluster has added a record within the interval. Call it twice a second.
+  // Adds a record unless a process of this cluster has added one within the interval. Call it twice a second. It mostly
+  // avoids listings, so its success does not permit a write. It notices a new owner within six intervals.
   Status renew_if_due();
   // Makes this directory the owner with the next incarnation, which it returns. The previous owner gets kFenced from
   // then on. Returns kExists if another directory claimed that incarnation first.
@@ -94,6 +98,8 @@ class Marker {
   Result<std::optional<MarkerRecord>> read_local(MarkerVersion version) const;
   // Completes `record` and saves it, unless another process has saved its version first. Returns the saved record.
   Result<MarkerRecord> save_local(MarkerRecord record) const;
+  // Adds the successor of `local` without a listing. Returns false if renew() has to decide.
+  Result<bool> extend(const MarkerRecord& local);
   Status publish(const MarkerRecord& record) const;
   void remove_old_records() const;
   std::filesystem::path local_dir() const;
@@ -101,9 +107,15 @@ class Marker {
   const std::shared_ptr<ObjectStore> store_;
   const Options options_;
   std::atomic<bool> has_renewed_{false};
+  mutable std::atomic<uint64_t> last_nonce_{0};  // Of the record that this object has last tried to save.
+  std::atomic<bool> may_extend_{false};          // True if the last due renewal has succeeded.
+
+  Mutex check_mutex_;
+  CondVar check_ended_;
+  std::shared_ptr<std::optional<Status>> running_check_ GUARDED_BY(check_mutex_);  // Receives its result.
 };
 
-// Returns a view of `store` that calls marker->check() before every put, copy and removal.
+// Returns a view of `store` that calls marker->shared_check() before every put, copy and removal.
 std::shared_ptr<ObjectStore> fenced_store(std::shared_ptr<ObjectStore> store, std::shared_ptr<Marker> marker);
 
 }  // namespace helium

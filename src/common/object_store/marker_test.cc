@@ -32,6 +32,11 @@ class MarkerRig {
   ~MarkerRig() { std::filesystem::remove_all(root_); }
 
   std::filesystem::path path(const std::string& name) const { return root_ / name; }
+  // With an interval of 0, a renewal is always due.
+  std::shared_ptr<Marker> renewer() const {
+    return std::make_shared<Marker>(
+        store, Marker::Options{.cluster = {"c1", path("original").string()}, .interval = std::chrono::milliseconds(0)});
+  }
   std::shared_ptr<Marker> process(const std::string& name = "original", bool is_store_inside = false) const {
     return std::make_shared<Marker>(store, Marker::Options{{"c1", path(name).string()}, is_store_inside});
   }
@@ -168,6 +173,43 @@ TEST(Marker, ALostStoreGetsANewIdAndOldRecordsAreRemoved) {
   EXPECT_NE(read_marker(*rig.store, "c1").value()->store_id, store_id);
 }
 
+TEST(Marker, PeriodicRenewalsRarelyList) {
+  MarkerRig rig;
+  int lists = 0;
+  rig.store->before = [&](MemoryStore::Operation operation, std::string_view) {
+    lists += operation == MemoryStore::Operation::kList;
+    return Status();
+  };
+  const auto marker = rig.renewer();
+  for (int i = 0; i < 60; ++i) ASSERT_TRUE(marker->renew_if_due());
+  EXPECT_LE(lists, 31);
+  EXPECT_EQ(read_marker(*rig.store, "c1").value()->version.counter, 60u);
+  EXPECT_LE(rig.store->list("")->size(), 12u);
+}
+
+TEST(Marker, EachPeriodicRenewalNoticesANewOwnerAndALostStore) {
+  for (int renewals = 2; renewals < 9; ++renewals) {
+    for (const std::string_view event : {"takeover", "image", "loss"}) {
+      MarkerRig rig;
+      const auto marker = rig.renewer();
+      for (int i = 0; i < renewals; ++i) ASSERT_TRUE(marker->renew_if_due());
+      const uint64_t store_id = marker->newest_local().value()->store_id;
+      rig.copy("original", "copy");
+      if (event == "loss") {
+        const auto objects = rig.store->list("").value();
+        for (const ObjectInfo& object : objects) ASSERT_TRUE(rig.store->remove(object.key));
+        ASSERT_TRUE(marker->renew_if_due());
+        EXPECT_NE(marker->newest_local().value()->store_id, store_id);
+        continue;
+      }
+      const auto other = rig.process("copy", true);
+      ASSERT_TRUE(event == "image" ? other->renew().has_value() : other->take_over().has_value());
+      for (int i = 0; i < 3; ++i) EXPECT_TRUE(is_fenced(marker->renew_if_due())) << event << renewals;
+      EXPECT_TRUE(other->check());
+    }
+  }
+}
+
 enum class MarkerBug {
   kNone,
   kIgnoresDirectory,  // The owner's directory is not compared.
@@ -180,16 +222,17 @@ std::string run_marker_model(uint64_t seed, MarkerBug bug) {
   MarkerRig rig;
   std::mt19937_64 random(seed);
   const auto one_in = [&](uint64_t n) { return random() % n == 0; };
-  std::vector<std::shared_ptr<Marker>> processes{rig.process(), rig.process(), rig.process()};
+  std::vector<std::shared_ptr<Marker>> processes{rig.renewer(), rig.renewer(), rig.renewer()};
   std::string violation;
   int depth = 0;
   bool has_faults = false;
   const auto step = [&] {
     ++depth;
     std::shared_ptr<Marker>& slot = processes[random() % processes.size()];
-    if (one_in(5)) slot = rig.process();
+    if (one_in(5)) slot = rig.renewer();
     const std::shared_ptr<Marker> process = slot;
-    if (is_fenced(one_in(2) ? process->check() : process->renew())) violation = "the original is fenced";
+    if (is_fenced(one_in(4) ? process->check() : one_in(3) ? process->renew() : process->renew_if_due()))
+      violation = "the original is fenced";
     --depth;
   };
   rig.store->before = [&](MemoryStore::Operation, std::string_view) -> Status {
@@ -203,7 +246,7 @@ std::string run_marker_model(uint64_t seed, MarkerBug bug) {
   const uint64_t store_id = rig.process()->newest_local().value()->store_id;
   for (int round = 0; round < 6 && violation.empty(); ++round) {
     has_faults = true;
-    for (int i = 0; i < 4; ++i) step();
+    for (int i = 0; i < 8; ++i) step();
     has_faults = false;
     rig.copy("original", "copy");
     if (!is_fenced(rig.process("copy", bug == MarkerBug::kIgnoresDirectory)->check())) violation = "a copy may write";

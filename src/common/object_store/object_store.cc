@@ -31,6 +31,13 @@ Status ObjectStore::copy(std::string_view from, std::string_view to) {
   return put_from(to, bytes, [&](uint64_t offset, MutableByteView piece) { return get_range(from, offset, piece); });
 }
 
+Result<std::vector<ObjectInfo>> ObjectStore::list_after(std::string_view prefix, std::string_view after, size_t limit) {
+  HELIUM_ASSIGN(std::vector<ObjectInfo> objects, list(prefix));
+  std::erase_if(objects, [&](const ObjectInfo& object) { return object.key <= after; });
+  objects.resize(std::min(objects.size(), limit));
+  return objects;
+}
+
 Status ObjectStore::remove_many(std::span<const std::string> keys) {
   for (const std::string& key : keys) HELIUM_TRY(remove(key));
   return {};

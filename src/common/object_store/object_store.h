@@ -78,6 +78,9 @@ class ObjectStore {
   // Returns all objects whose keys begin with `prefix`, sorted by key. The prefix may be any string, including an empty
   // one.
   virtual Result<std::vector<ObjectInfo>> list(std::string_view prefix) = 0;
+  // Returns the first `limit` objects of list(prefix) whose keys are greater than `after`. A shorter result means that
+  // there are no more. On S3, the other objects cost no request. `limit` must be at least 1.
+  virtual Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit);
   // Removes an object. Succeeds if it does not exist.
   virtual Status remove(std::string_view key) = 0;
   // Removes objects in no particular order and not atomically. After an error, any subset of them may have been

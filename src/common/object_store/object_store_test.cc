@@ -163,6 +163,21 @@ TEST_P(EveryStore, ListsByPrefixInOrder) {
   EXPECT_EQ(keys("").size(), 5u);
 }
 
+TEST_P(EveryStore, ListsAfterAKeyUpToALimit) {
+  for (const char* key : {"v", "w/a/1", "w/a/2", "w/a/tail/1", "w/b/1", "w/c/1", "x"})
+    ASSERT_TRUE(store_->put(key, as_bytes(key), PutMode::kReplace));
+  const auto keys = [&](std::string_view after, size_t limit) {
+    const std::vector<ObjectInfo> objects = store_->list_after("w/", after, limit).value();
+    std::string text;
+    for (const ObjectInfo& object : objects) text += object.key + " ";
+    return text;
+  };
+  EXPECT_EQ(keys("", 1), "w/a/1 ");
+  EXPECT_EQ(keys("w/a/1", 3), "w/a/2 w/a/tail/1 w/b/1 ");
+  EXPECT_EQ(keys("w/a/3", 9), "w/a/tail/1 w/b/1 w/c/1 ");
+  EXPECT_EQ(keys("w/c/1", 9), "");
+}
+
 TEST_P(EveryStore, PutsWhatAReaderGives) {
   for (const size_t size : {0, 1, (1 << 20) + 1, (5 << 20) + 1234}) {
     std::string content;

@@ -24,6 +24,9 @@ class ReadOnlyStore final : public ObjectStore {
   }
   Result<uint64_t> size(std::string_view key) override { return store_->size(key); }
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override { return store_->list(prefix); }
+  Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit) override {
+    return store_->list_after(prefix, after, limit);
+  }
   void cancel() override { store_->cancel(); }
   std::string describe() const override { return store_->describe(); }
 

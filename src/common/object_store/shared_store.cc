@@ -69,6 +69,9 @@ class SharedDirectoryStore final : public ObjectStore {
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override {
     return call([&] { return store_->list(prefix); });
   }
+  Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit) override {
+    return call([&] { return store_->list_after(prefix, after, limit); });
+  }
   Status remove(std::string_view key) override {
     return call([&] { return store_->remove(key); });
   }

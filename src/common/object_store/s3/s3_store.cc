@@ -254,20 +254,25 @@ Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView
   return result ? Status() : failed("read object", key, result.error());
 }
 
-Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
+Result<std::vector<ObjectInfo>> S3Store::list_after(std::string_view prefix, std::string_view after, size_t limit) {
   // No valid key has such a prefix, and some servers would ignore the extra slash.
   if (prefix.starts_with('/') || prefix.contains("//")) return std::vector<ObjectInfo>();
-  auto objects = list_all(prefix, client_.limits().deadline);
+  auto objects = list_all(prefix, client_.limits().deadline, after, limit);
   if (!objects) return failed("list", prefix, objects.error());
-  std::erase_if(*objects, [](const ObjectInfo& object) { return !check_object_key(object.key); });
+  std::erase_if(*objects,
+                [&](const ObjectInfo& object) { return object.key <= after || !check_object_key(object.key); });
+  objects->resize(std::min(objects->size(), limit));
   return objects;
 }
 
-Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::Duration page_deadline) {
+Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::Duration page_deadline,
+                                                  std::string_view after, size_t limit) {
   const std::string& root = client_.bucket().prefix;
   const std::string full_prefix = root + std::string(prefix);
   s3::Fields query{
       {"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", full_prefix}};
+  if (!after.empty()) query["start-after"] = root + std::string(after);
+  size_t valid_count = 0;
   // Not every server sorts as S3 does. SeaweedFS lists "a/1" before "a-1".
   const auto by_key = [](const ObjectInfo& a, const ObjectInfo& b) { return a.key < b.key; };
   std::set<ObjectInfo, decltype(by_key)> objects;
@@ -282,11 +287,13 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
       if (!object.key.starts_with(full_prefix))
         return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
       object.key.erase(0, root.size());
+      valid_count += object.key > after && check_object_key(object.key);
       if (!objects.insert(std::move(object)).second)
         return fail(ErrorCode::kIo, "the S3 server's listing has an object twice");
     }
-    if (page.next.empty()) return std::vector(objects.begin(), objects.end());
+    if (page.next.empty() || valid_count >= limit) return std::vector(objects.begin(), objects.end());
     empty_pages = page.objects.empty() ? empty_pages + 1 : 0;
+    query.erase("start-after");
     query["continuation-token"] = page.next;
   }
   return fail(ErrorCode::kUnavailable, "the S3 server's listing has too many consecutive empty pages");

@@ -38,7 +38,8 @@ class S3Store : public ObjectStore {
   Result<Bytes> get(std::string_view key) override;
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override;
   Result<uint64_t> size(std::string_view key) override;
-  Result<std::vector<ObjectInfo>> list(std::string_view prefix) override;
+  Result<std::vector<ObjectInfo>> list(std::string_view prefix) override { return list_after(prefix, "", SIZE_MAX); }
+  Result<std::vector<ObjectInfo>> list_after(std::string_view prefix, std::string_view after, size_t limit) override;
   Status remove(std::string_view key) override;
   Status remove_many(std::span<const std::string> keys) override;
   void cancel() override { client_.cancel(); }
@@ -59,7 +60,9 @@ class S3Store : public ObjectStore {
                     const std::string& upload_id);
   Result<bool> was_put_by(std::string_view key, const std::string& put_id);
   Result<s3::Response> head(std::string_view key);
-  Result<std::vector<ObjectInfo>> list_all(std::string_view prefix, s3::Duration page_deadline);
+  // Also returns objects whose names are not valid keys. It stops after the page with which `limit` names are valid.
+  Result<std::vector<ObjectInfo>> list_all(std::string_view prefix, s3::Duration page_deadline,
+                                           std::string_view after = "", size_t limit = SIZE_MAX);
 
   s3::Client client_;
   std::atomic<bool> is_checked_ = false;
