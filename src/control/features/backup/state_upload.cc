@@ -28,7 +28,7 @@ namespace {
 
 constexpr const char* kKeyId = "key";
 constexpr auto kUploadLockTimeout = std::chrono::seconds(10);
-constexpr auto kStoreCheckInterval = std::chrono::minutes(1), kWarningDelay = std::chrono::minutes(2);
+constexpr auto kStoreCheckInterval = std::chrono::minutes(5), kWarningDelay = std::chrono::minutes(2);
 
 constexpr int kPauseFactor = 20;
 constexpr std::chrono::seconds kPauseMax{30};
@@ -71,6 +71,19 @@ Result<Fd> lock_uploads(const state::Cluster& cluster) {
   return fail(ErrorCode::kTimeout, "timed out waiting for an earlier upload to the object store");
 }
 
+// Usage counters (control/core/usage.h) change every few seconds while any endpoint runs. An upload for each change
+// would cost more than all other requests of a small cluster, so they wait for the next upload or check.
+bool has_only_usage_changed(state::RecordStore& records, state::Revision since) {
+  if (records.revision() == since) return true;
+  // With a kind that does not exist, this learns without reading any document whether all would be returned.
+  const Result<state::RecordChanges> outline = records.changes_since(since, {"none"});
+  if (!outline || outline->is_complete) return false;
+  bool is_usage = true;
+  const Result<state::RecordChanges> changes = records.changes_since(
+      since, {}, [&](const state::RecordChanges&, const state::Document& each) { is_usage &= each.kind == "usage"; });
+  return changes && is_usage && changes->removed.empty();
+}
+
 // What a process keeps from one upload to the next.
 class UploadSession {
  public:
@@ -84,8 +97,16 @@ class UploadSession {
     HELIUM_TRY(marker_->check());
     HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));  // An old leader would upload an older state.
     HELIUM_ASSIGN(const std::optional<MarkerRecord> record, marker_->newest_local());
+    store_id_ = record.value_or(MarkerRecord()).store_id;
     return writer_.upload(*fenced_store(store_, marker_), key, record ? record->version.incarnation : 1,
                           cluster.state().records(), state::unix_millis());
+  }
+
+  // Returns true if the marker shows that the store has lost objects since the last upload. It makes no request.
+  bool was_store_lost() {
+    const MutexLock lock(mutex_);
+    const std::optional<MarkerRecord> record = marker_ ? marker_->newest_local().value_or(std::nullopt) : std::nullopt;
+    return record && record->store_id != store_id_;
   }
 
   void forget_uploads() {
@@ -98,6 +119,7 @@ class UploadSession {
   StoreLocation location_ GUARDED_BY(mutex_);
   std::shared_ptr<ObjectStore> store_ GUARDED_BY(mutex_);
   std::shared_ptr<Marker> marker_ GUARDED_BY(mutex_);
+  uint64_t store_id_ GUARDED_BY(mutex_) = 0;
   StateWriter writer_ GUARDED_BY(mutex_);
 };
 
@@ -161,7 +183,9 @@ Status upload_full_state(const state::Cluster& cluster) {
 }
 
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {
-  if (!may_upload(opened) || state::etcd::is_follower(opened.dir()) || upload_status(opened).is_current) return {};
+  if (!may_upload(opened) || state::etcd::is_follower(opened.dir())) return {};
+  const UploadProgress progress = read_progress(opened);
+  if (progress.error.empty() && opened.state().records().revision() == progress.revision) return {};
   std::packaged_task<Status()> upload([cluster = std::move(opened)] { return upload_state(cluster); });
   std::future<Status> uploaded = upload.get_future();
   HELIUM_ASSIGN(std::thread thread, start_thread(std::move(upload)));
@@ -173,7 +197,7 @@ Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds 
 UploadStatus upload_status(const state::Cluster& cluster) {
   const UploadProgress progress = read_progress(cluster);
   UploadStatus status{.uploaded_at = progress.uploaded_at, .error = progress.error};
-  status.is_current = progress.error.empty() && progress.revision == cluster.state().records().revision().value_or(-1);
+  status.is_current = progress.error.empty() && has_only_usage_changed(cluster.state().records(), progress.revision);
   const bool is_waiting = !status.is_current && progress.pending_since != 0;
   if (progress.uploaded_at != 0)
     status.lag = std::chrono::milliseconds(
@@ -183,7 +207,9 @@ UploadStatus upload_status(const state::Cluster& cluster) {
 
 void ContinuousUpload::tick(const state::Cluster& cluster) {
   const auto now = std::chrono::steady_clock::now();
-  if (succeeded_at_ && now - *succeeded_at_ < kStoreCheckInterval && upload_status(cluster).is_current) return;
+  if (succeeded_at_ && now - *succeeded_at_ < kStoreCheckInterval && upload_status(cluster).is_current &&
+      !upload_session().was_store_lost())
+    return;
   if (now < paused_until_) return;
   const std::chrono::nanoseconds cpu_before = thread_cpu_time();
   const Status uploaded = upload_state(cluster);

@@ -30,7 +30,7 @@ Status upload_full_state(const state::Cluster& cluster);
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout);
 
 struct UploadStatus {
-  bool is_current = false;
+  bool is_current = false;  // Changes of usage counters do not count.
   // The age of the oldest change that is not uploaded, or 0 if there is none. It is unset before the first upload.
   std::optional<std::chrono::milliseconds> lag{};
   state::UnixMillis uploaded_at = 0;  // When an upload last succeeded or found the store's copy current.
@@ -40,8 +40,8 @@ struct UploadStatus {
 // Reads only local files.
 UploadStatus upload_status(const state::Cluster& cluster);
 
-// The daemon's periodic work. It uploads after each change, and once a minute checks that the store still has the copy.
-// Not thread safe.
+// The daemon's periodic work. It uploads after each change, and when the marker shows that the store was lost. Every
+// five minutes, it uploads the usage counters and checks that the store still has the copy. Not thread safe.
 class ContinuousUpload {
  public:
   void tick(const state::Cluster& cluster);
