@@ -16,6 +16,8 @@ namespace {
 constexpr size_t kIdleTenantsPerRound = 100;
 // The time that each round spends on loading the tenants that no request has needed since the start.
 constexpr std::chrono::milliseconds kLoadTimePerRound{500};
+// They use only a few of the connections to the object store, so that a tenant with a waiting client finds a free one.
+constexpr size_t kBackgroundAttaches = 8;
 
 // Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. The
 // safekeepers keep that WAL until they are notified, and this run may report the uploaded LSN only after it has
@@ -118,11 +120,12 @@ void Maintenance::maintain_tenants() {
     if (!status) used_at_[id] = now;
     if (!status || history_now) log_if_changed(id, status);
   }
-  for (const auto until = Clock::now() + kLoadTimePerRound; Clock::now() < until;) {
-    const std::shared_ptr<Tenant> tenant = tenants_.load_next();
-    if (!tenant) break;
-    (void)tenant->run_pending_work();  // The next round retries it, and logs the error.
-  }
+  const auto until = Clock::now() + kLoadTimePerRound;
+  (void)for_each_concurrently(tenants_.unloaded_tenants().size(), kBackgroundAttaches, [&](size_t) {
+    if (const std::shared_ptr<Tenant> tenant = Clock::now() < until ? tenants_.load_next() : nullptr)
+      (void)tenant->run_pending_work();  // The next round retries it, and logs the error.
+    return Status();
+  });
   const MutexLock lock(mutex_);
   first_round_done_ = true;
   changed_.notify_all();

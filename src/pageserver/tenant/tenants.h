@@ -26,7 +26,7 @@ class Secondaries;
 
 class Tenants {
  public:
-  static constexpr size_t kLoadedAtStartMax = 100;
+  static constexpr size_t kLoadedAtStartMax = 16;
   static constexpr size_t kConcurrentAttaches = 48;
 
   // Loads the tenants from the local disk and waits briefly for the object store. Slower work continues in the
