@@ -426,6 +426,7 @@ void Safekeeper::on_broker_message(const broker::TimelineProgress& progress) {
                               .flush_lsn = progress.flush_lsn,
                               .commit_lsn = progress.commit_lsn});
   timeline->advance_backup_lsn(progress.backup_lsn);
+  if (backup_) backup_->on_peer_upload(progress.id, progress.uploaded_lsn);
   timeline->advance_remote_consistent_lsn(progress.remote_consistent_lsn);
 }
 
@@ -526,7 +527,8 @@ void Safekeeper::publish(const TenantTimelineId& id, const Timeline& timeline) {
                     .timeline_start_lsn = view.start_lsn,
                     .backup_lsn = view.backup_lsn,
                     .remote_consistent_lsn = view.remote_consistent_lsn,
-                    .filling = view.filling});
+                    .filling = view.filling,
+                    .uploaded_lsn = backup_ ? backup_->uploaded_lsn(id) : Lsn()});
 }
 
 void Safekeeper::housekeeping_loop() {

@@ -43,6 +43,7 @@ struct TimelineProgress {
   // The LSN up to which a pageserver has durably stored the timeline's data, as far as this safekeeper knows.
   Lsn remote_consistent_lsn;
   bool filling = false;  // True for a new member that does not count toward the quorum yet.
+  Lsn uploaded_lsn{};    // Like backup_lsn, but including the chunks of the unfinished segment.
   friend bool operator==(const TimelineProgress&, const TimelineProgress&) = default;
 };
 

@@ -56,6 +56,7 @@ v1::TimelineProgress to_message(const TimelineProgress& progress) {
   message.set_backup_lsn(progress.backup_lsn.bytes());
   message.set_remote_consistent_lsn(progress.remote_consistent_lsn.bytes());
   message.set_filling(progress.filling);
+  message.set_uploaded_lsn(progress.uploaded_lsn.bytes());
   return message;
 }
 
@@ -77,6 +78,7 @@ Result<TimelineProgress> from_message(const v1::TimelineProgress& message) {
   progress.backup_lsn = Lsn(message.backup_lsn());
   progress.remote_consistent_lsn = Lsn(message.remote_consistent_lsn());
   progress.filling = message.filling();
+  progress.uploaded_lsn = Lsn(message.uploaded_lsn());
   return progress;
 }
 

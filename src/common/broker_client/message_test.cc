@@ -23,6 +23,7 @@ TimelineProgress sample_progress() {
   value.timeline_start_lsn = Lsn(16);
   value.backup_lsn = Lsn(32);
   value.remote_consistent_lsn = Lsn(48);
+  value.uploaded_lsn = Lsn(40);
   return value;
 }
 

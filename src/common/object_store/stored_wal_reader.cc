@@ -9,8 +9,8 @@
 
 namespace helium {
 
-Result<StoredWalReader> StoredWalReader::open(ObjectStore& store, const TenantTimelineId& id) {
-  StoredWalReader reader(store, id);
+Result<StoredWalReader> StoredWalReader::open(ObjectStore& store, const TenantTimelineId& id, Lsn from) {
+  StoredWalReader reader(store, id, from);
   HELIUM_TRY(reader.refresh());
   return reader;
 }
@@ -19,29 +19,32 @@ Result<bool> StoredWalReader::refresh() {
   // A listing is not atomic, and has the segments before the chunks. It could therefore miss both a new segment and the
   // chunks that the segment replaces, unless the chunks are also listed before it.
   HELIUM_ASSIGN(const std::vector<WalRange> earlier_chunks, dir_.list_chunks());
-  HELIUM_ASSIGN(WalDir::Content content, dir_.list());
+  HELIUM_ASSIGN(WalDir::Content content, dir_.list(from_));
   for (const WalRange chunk : earlier_chunks) {
     if (std::ranges::count(content.chunks, chunk) == 0) content.chunks.push_back(chunk);
   }
+  HELIUM_ASSIGN(proven_lsn_, dir_.proven_lsn(content));
   return std::exchange(content_, content) != content;
 }
 
 Lsn StoredWalReader::stored_lsn() const {
-  Lsn end;
-  for (const auto* segments : {&content_.segments, &content_.damaged_segments}) {
-    if (!segments->empty()) end = std::max(end, pg::wal_segment_start(*segments->rbegin() + 1));
-  }
+  Lsn end = content_.segments.empty() ? Lsn() : pg::wal_segment_start(*content_.segments.rbegin() + 1);
   for (const WalRange chunk : content_.chunks) end = std::max(end, chunk.end);
   return end;
 }
 
 bool StoredWalReader::has_segment_object(Lsn lsn) const {
-  const uint64_t segno = pg::wal_segment_number(lsn);
-  return content_.segments.contains(segno) || content_.damaged_segments.contains(segno);
+  return content_.segments.contains(pg::wal_segment_number(lsn));
 }
 
 bool StoredWalReader::has_gap_at(Lsn lsn) const {
   return lsn < stored_lsn() && !has_segment_object(lsn) && !find_chunk(content_.chunks, lsn);
+}
+
+std::optional<Lsn> StoredWalReader::unfinished_upload_from(Lsn lsn) const {
+  while (has_segment_object(lsn = end_of_chunks(content_.chunks, lsn)))
+    lsn = pg::wal_segment_start(pg::wal_segment_number(lsn) + 1);
+  return proven_lsn_ <= lsn && lsn < stored_lsn() ? std::optional(lsn) : std::nullopt;
 }
 
 Error StoredWalReader::object_error(const std::string& key, Error error) const {
@@ -62,9 +65,7 @@ Result<StoredWalReader::Piece> StoredWalReader::read_listed(Lsn lsn) const {
   Piece piece{.key = dir_.segment_key(pg::wal_segment_number(lsn))};
   uint64_t offset = pg::wal_segment_offset(lsn);
   if (has_segment_object(lsn)) {
-    Result<Bytes> segment = store_.get(piece.key);
-    if (segment && segment->size() != pg::kWalSegmentSize)
-      segment = fail(ErrorCode::kCorrupt, fmt::format("the WAL segment has only {} bytes", segment->size()));
+    Result<Bytes> segment = dir_.segment(pg::wal_segment_number(lsn)).read_all();
     if (!segment) return fail(object_error(piece.key, std::move(segment).error()));
     piece.wal = std::move(*segment);
   } else if (const std::optional<WalRange> range = find_chunk(content_.chunks, lsn)) {
@@ -83,7 +84,7 @@ Result<StoredWalReader::Piece> StoredWalReader::read_listed(Lsn lsn) const {
 }
 
 Result<std::optional<StoredWalReader::Piece>> StoredWalReader::read(Lsn lsn) {
-  if (lsn >= stored_lsn()) return std::nullopt;
+  if (lsn >= stored_lsn() || (lsn >= proven_lsn_ && has_gap_at(lsn))) return std::nullopt;
   // A safekeeper may have replaced the listed chunks by a larger object, so a missing object is an error only if a new
   // listing shows no change. Later WAL keeps changing the listing while the gap stays, so the attempts are limited.
   constexpr int kAttempts = 5;

@@ -15,25 +15,29 @@ namespace helium {
 
 class StoredWalReader {
  public:
-  // Lists the timeline's objects. `store` must outlive the reader.
-  static Result<StoredWalReader> open(ObjectStore& store, const TenantTimelineId& id);
+  // Lists the timeline's objects. No WAL before `from` may be read. `store` must outlive the reader.
+  static Result<StoredWalReader> open(ObjectStore& store, const TenantTimelineId& id, Lsn from = {});
 
   // Returns the end of the last object, even if there is a gap before it, or 0 if there is no object.
   Lsn stored_lsn() const;
   // Returns true if the store has WAL after `lsn`, but not the WAL that begins there.
   bool has_gap_at(Lsn lsn) const;
+  // Returns the start of the first gap from `lsn` on, if an unfinished parallel upload explains it. The WAL ends there.
+  std::optional<Lsn> unfinished_upload_from(Lsn lsn) const;
 
   struct Piece {
     std::string key;  // The object from which the WAL was read.
     Bytes wal;        // Not empty. It may end inside a record.
   };
-  // Returns the WAL from `lsn` to the end of an object, or nullopt if the store has no WAL after `lsn`.
+  // Returns the WAL from `lsn` to the end of an object, or nullopt if the store has no WAL after `lsn` or the
+  // upload of that WAL is unfinished.
   Result<std::optional<Piece>> read(Lsn lsn);
   // Returns the last chunk, which has the latest stored term history, unless it ends at or before `lsn`.
   Result<std::optional<WalChunk>> last_chunk_after(Lsn lsn);
 
  private:
-  StoredWalReader(ObjectStore& store, const TenantTimelineId& id) : store_(store), id_(id), dir_(store, id) {}
+  StoredWalReader(ObjectStore& store, const TenantTimelineId& id, Lsn from)
+      : store_(store), id_(id), from_(from), dir_(store, id) {}
   // Lists the objects again. Returns true if they have changed.
   Result<bool> refresh();
   bool has_segment_object(Lsn lsn) const;
@@ -43,8 +47,10 @@ class StoredWalReader {
 
   ObjectStore& store_;
   const TenantTimelineId id_;
+  const Lsn from_;
   const WalDir dir_;
   WalDir::Content content_;
+  Lsn proven_lsn_;  // See WalDir::proven_lsn().
 };
 
 }  // namespace helium

@@ -1,4 +1,4 @@
-// Checks that no input makes the decoders of WAL chunks and markers crash, and that what they accept survives a round
+// Checks that no input makes the decoders of stored WAL and markers crash, and that what they accept survives a round
 // trip. The input gets a valid checksum, so that the fuzzer reaches the fields.
 
 #include <fmt/format.h>
@@ -7,6 +7,7 @@
 #include "common/base/crc32c.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/wal_chunk.h"
+#include "common/object_store/stored_segment.h"
 
 using namespace helium;
 
@@ -21,6 +22,17 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   object.raw(as_bytes(text));
   object.u32(crc32c(object.view()));
   if (const auto chunk = decode_chunk(object.view())) CHECK(decode_chunk(encode_chunk(*chunk)).value() == *chunk);
+
+  constexpr size_t kFrameTableBytes = 128;
+  if (size >= kFrameTableBytes) {
+    ByteWriter segment;
+    for (const uint32_t field : {0x184D2A50, 152, 1, 3, 0, 3, 0}) segment.u32(field);
+    segment.raw(as_bytes(text.substr(0, kFrameTableBytes)));
+    segment.u32(crc32c(segment.view()));
+    segment.raw(as_bytes(text.substr(kFrameTableBytes)));
+    (void)decode_segment(3, segment.take());
+  }
+  (void)decode_segment(3, Bytes(as_bytes(text).begin(), as_bytes(text).end()));
 
   const std::string lines = fmt::format("helium marker 1\n{}", text);
   const std::string marker = fmt::format("{}crc32c {:08x}\n", lines, crc32c(as_bytes(lines)));

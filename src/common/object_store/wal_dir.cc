@@ -46,16 +46,35 @@ std::string WalDir::segment_key(uint64_t segno) const {
   return prefix_ + pg::wal_segment_name(kStoredPgTimeline, segno);
 }
 
-Result<WalDir::Content> WalDir::list() const {
-  HELIUM_ASSIGN(const auto objects, store_.list(prefix_));
-  Content content;
+void WalDir::add_to(Content& content, const std::vector<ObjectInfo>& objects) const {
   for (const ObjectInfo& object : objects) {
     if (!object.key.starts_with(chunk_prefix())) content.bytes += object.size;
     const auto segno = parse_segment_name(std::string_view(object.key).substr(prefix_.size()));
-    if (segno) (object.size == pg::kWalSegmentSize ? content.segments : content.damaged_segments).insert(*segno);
+    if (segno) content.segments.insert(*segno);
     if (!object.key.starts_with(chunk_prefix())) continue;
     if (const auto range = parse_chunk_name(object.key.substr(chunk_prefix().size()))) content.chunks.push_back(*range);
   }
+}
+
+// The keys of horizons and chunks sort after those of all segments.
+Result<WalDir::Content> WalDir::list(Lsn from) const {
+  const uint64_t segno = pg::wal_segment_number(from);
+  HELIUM_ASSIGN(const auto objects, store_.list_after(prefix_, segno > 0 ? segment_key(segno - 1) : "", SIZE_MAX));
+  Content content;
+  add_to(content, objects);
+  return content;
+}
+
+Result<WalDir::Content> WalDir::list_through(uint64_t segno) const {
+  Content content;
+  std::string after;
+  for (size_t limit = kWalListPage; after < segment_key(segno); limit *= 2) {
+    HELIUM_ASSIGN(const auto objects, store_.list_after(prefix_, after, limit));
+    add_to(content, objects);
+    if (objects.size() < limit) return content;
+    after = objects.back().key;
+  }
+  HELIUM_ASSIGN(content.chunks, list_chunks());
   return content;
 }
 
@@ -66,6 +85,21 @@ Result<std::vector<WalRange>> WalDir::list_chunks() const {
     if (const auto range = parse_chunk_name(object.key.substr(chunk_prefix().size()))) chunks.push_back(*range);
   }
   return chunks;
+}
+
+Result<Lsn> WalDir::proven_lsn(const Content& content) const {
+  Lsn proven;
+  for (const WalRange chunk : content.chunks) proven = std::max(proven, chunk.end);
+  for (auto at = content.segments.rbegin(); at != content.segments.rend() && pg::wal_segment_start(*at) > proven;
+       ++at) {
+    const Result<uint64_t> pending = segment(*at).first_pending_segno();
+    if (!pending && pending.error().code != ErrorCode::kCorrupt && pending.error().code != ErrorCode::kNotFound)
+      return fail(pending.error());
+    // An unreadable segment explains no gap.
+    const uint64_t distance = std::min(*at - pending.value_or(*at), kSegmentUploadWindow - 1);
+    proven = std::max(proven, pg::wal_segment_start(*at - distance));
+  }
+  return proven;
 }
 
 Result<WalHorizon> WalDir::horizon() const {

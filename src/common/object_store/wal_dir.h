@@ -1,7 +1,7 @@
 // WalDir manages the objects that hold one timeline's WAL in the object store. Safekeepers upload the WAL, and the
 // timeline's pageserver expires it.
 //
-//   wal/TENANT/TIMELINE/SEGMENT            A finished segment.
+//   wal/TENANT/TIMELINE/SEGMENT            A finished segment (stored_segment.h).
 //   wal/TENANT/TIMELINE/tail/START-END     A chunk of a segment that is not finished yet (wal_chunk.h).
 //   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a WalHorizon. Only the highest is in effect.
 //                                          Segments before the one that contains LSN were deleted on purpose.
@@ -20,6 +20,7 @@
 #include "common/base/lsn.h"
 #include "common/object_store/object_store.h"
 #include "common/object_store/wal_chunk.h"
+#include "common/object_store/stored_segment.h"
 
 namespace helium {
 
@@ -40,6 +41,8 @@ std::string horizon_name(const WalHorizon& horizon);
 std::optional<WalHorizon> parse_horizon_name(std::string_view name);
 std::optional<uint64_t> parse_segment_name(std::string_view name);
 
+inline constexpr size_t kWalListPage = 1000;  // The number of objects that S3 lists with one request.
+
 inline std::string wal_prefix(const TenantId& tenant) { return "wal/" + to_string(tenant) + "/"; }
 
 class WalDir {
@@ -50,18 +53,25 @@ class WalDir {
 
   const std::string& prefix() const { return prefix_; }
   std::string segment_key(uint64_t segno) const;
+  StoredSegment segment(uint64_t segno) const { return {store_, segment_key(segno), segno}; }
   std::string chunk_key(WalRange range) const { return chunk_prefix() + chunk_name(range); }
 
   struct Content {
-    std::set<uint64_t> segments;            // The numbers of the complete segments.
-    std::set<uint64_t> damaged_segments{};  // The numbers of the segments whose objects have a wrong size.
-    std::vector<WalRange> chunks{};         // In ascending order.
-    uint64_t bytes = 0;  // The total size of all objects except the chunks, which a segment will replace.
+    std::set<uint64_t> segments;     // The numbers of the segments. A listing cannot show whether they are intact.
+    std::vector<WalRange> chunks{};  // In ascending order.
+    uint64_t bytes = 0;              // The total size of all objects except the chunks, which a segment will replace.
     friend bool operator==(const Content&, const Content&) = default;
   };
-  Result<Content> list() const;
+  // Lists all chunks, and the segments from the one that contains `from` on.
+  Result<Content> list(Lsn from = {}) const;
+  // Lists all chunks, and the segments at least up to the first one at or after `segno`.
+  Result<Content> list_through(uint64_t segno) const;
   // Lists only the chunks, in ascending order. There are few of them, however many segments the timeline has.
   Result<std::vector<WalRange>> list_chunks() const;
+
+  // Returns the LSN before which the listed objects prove that all WAL was uploaded. A gap before it is a loss, unless
+  // that WAL has expired. A later gap may be an upload that is still running, or that a crash has interrupted.
+  Result<Lsn> proven_lsn(const Content& content) const;
 
   // Returns the current horizon. Its lsn is invalid if no WAL has expired.
   Result<WalHorizon> horizon() const;
@@ -70,6 +80,7 @@ class WalDir {
   Status remove_before(const WalHorizon& horizon, const Content& content) const;
 
  private:
+  void add_to(Content& content, const std::vector<ObjectInfo>& objects) const;
   std::string horizon_prefix() const { return prefix_ + "horizon/"; }
   std::string chunk_prefix() const { return prefix_ + std::string(kChunkDir); }
 

@@ -8,10 +8,9 @@ namespace helium {
 namespace {
 
 // Returns true if the segment needs no chunks, because the store has all of it or it has expired.
-Result<bool> is_segment_settled(ObjectStore& store, const WalDir& dir, uint64_t segno) {
-  const Result<uint64_t> size = store.size(dir.segment_key(segno));
-  if (size) return *size == pg::kWalSegmentSize;
-  if (size.error().code != ErrorCode::kNotFound) return fail(size.error());
+Result<bool> is_segment_settled(const WalDir& dir, uint64_t segno) {
+  HELIUM_ASSIGN(const bool is_complete, dir.segment(segno).is_complete());
+  if (is_complete) return true;
   HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
   return segno < pg::wal_segment_number(horizon.lsn);
 }
@@ -24,7 +23,7 @@ Status remove_superseded_chunks(ObjectStore& store, const WalDir& dir, std::span
   for (const WalRange chunk : chunks) {
     const uint64_t segno = pg::wal_segment_number(chunk.start);
     if (segno < last_segno && !is_settled.contains(segno)) {
-      HELIUM_ASSIGN(is_settled[segno], is_segment_settled(store, dir, segno));
+      HELIUM_ASSIGN(is_settled[segno], is_segment_settled(dir, segno));
     }
     if (is_settled[segno] || (uploaded && *uploaded != chunk && uploaded->contains(chunk)))
       keys.push_back(dir.chunk_key(chunk));
@@ -37,12 +36,14 @@ Status remove_superseded_chunks(ObjectStore& store, const WalDir& dir, std::span
 Result<TailUpload> upload_wal_tail(ObjectStore& store, const WalTail& tail) {
   const WalDir dir(store, tail.id);
   const uint64_t segno = pg::wal_segment_number(tail.range.start);
-  HELIUM_ASSIGN(const std::vector<WalRange> chunks, dir.list_chunks());
-  const std::optional<WalRange> planned = plan_chunk(chunks, tail.range);
+  const bool is_end_known = tail.range.start < tail.uploaded_lsn && tail.uploaded_lsn < tail.range.end;
+  HELIUM_ASSIGN(const std::vector<WalRange> chunks, is_end_known ? std::vector<WalRange>() : dir.list_chunks());
+  const std::optional<WalRange> planned =
+      is_end_known ? WalRange{tail.uploaded_lsn, tail.range.end} : plan_chunk(chunks, tail.range);
   TailUpload result{planned ? tail.range.end : end_of_chunks(chunks, tail.range.start)};
   if (planned && planned->start == tail.range.start) {
     // A safekeeper that is ahead of this one may have finished the segment and removed its chunks.
-    HELIUM_ASSIGN(const bool is_settled, is_segment_settled(store, dir, segno));
+    HELIUM_ASSIGN(const bool is_settled, is_segment_settled(dir, segno));
     if (is_settled) return result;
   }
   if (planned) {

@@ -1,7 +1,7 @@
 // Uploads the committed WAL of a timeline's unfinished last segment as chunks (wal_chunk.h), and removes the chunks
 // that are no longer needed.
 //
-// The store's listing is the only state. Any number of safekeepers may therefore call this at the same time, and a
+// It needs no state besides the store. Any number of safekeepers may therefore call this at the same time, and a
 // failed call is simply repeated. It blocks, and returns the errors of the store and of `read`.
 
 #pragma once
@@ -18,6 +18,9 @@ struct WalTail {
   WalRange range;
   TermHistory history;                            // The committed term history up to range.end.
   std::function<Result<Bytes>(WalRange)> read{};  // Returns a part of `range`.
+  // Optionally the result of the caller's last upload. If it lies inside `range`, the WAL after it is uploaded without
+  // a listing. Such a call merges no chunks and replaces no lost ones, so leave this out every few calls.
+  Lsn uploaded_lsn{};
 };
 
 struct TailUpload {

@@ -123,7 +123,10 @@ class TailModel : public MemoryStore {
       if (!put(dir_.segment_key(1), finished_segment(), PutMode::kReplace)) return;
       has_segment_ = true;
     }
-    const Result<TailUpload> result = upload_wal_tail(*this, tail_up_to(commit_lsn));
+    WalTail tail = tail_up_to(commit_lsn);
+    if (one_in(2)) tail.uploaded_lsn = earlier_result_;
+    const Result<TailUpload> result = upload_wal_tail(*this, tail);
+    if (result && one_in(2)) earlier_result_ = result->uploaded_lsn;
     if (result && result->uploaded_lsn < commit_lsn) violation_ = "a successful upload is incomplete";
     if (result) reported_lsn_ = std::max(reported_lsn_, result->uploaded_lsn);
   }
@@ -154,7 +157,7 @@ class TailModel : public MemoryStore {
   std::mt19937_64 random_;
   const TailBug bug_;
   const WalDir dir_{*this, {}};
-  Lsn commit_lsn_ = kTailStart, reported_lsn_ = kTailStart;
+  Lsn commit_lsn_ = kTailStart, reported_lsn_ = kTailStart, earlier_result_;
   std::array<Lsn, 3> members_{kTailStart, kTailStart, kTailStart};
   bool has_segment_ = false, is_checking_ = false;
   int depth_ = 0;

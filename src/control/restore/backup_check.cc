@@ -59,6 +59,7 @@ Result<Recovery> decode_checked_timeline(const state::TenantConfig* tenant, cons
   HELIUM_ASSIGN(recovery.end_timeline, wire::json_field(item, "end_timeline_id", parse_timeline_id));
   HELIUM_ASSIGN(recovery.end_lsn, wire::json_field(item, "end_lsn", parse_lsn));
   recovery.kind = recovery.end_timeline == recovery.timeline ? Recovery::Kind::kContinued : Recovery::Kind::kMovedBack;
+  recovery.problem = describe_gap(item.value("gap_lsn", ""));
   recovery.last_commit_time = wire::json_field<std::string>(item, "last_commit_time").value_or("");
   return recovery;
 }

@@ -79,7 +79,9 @@ RestoreReport report_check(const state::ClusterConfig& config, const BackupCheck
       if (found == check.timelines.end()) continue;
       const Recovery& recovery = found->second;
       const bool is_intact = recovery.kind == Recovery::Kind::kContinued;
-      add_branch_row(config, tenant.id, recovery, is_intact ? "can be restored" : describe_outcome(recovery),
+      add_branch_row(config, tenant.id, recovery,
+                     is_intact ? "can be restored" + (recovery.problem.empty() ? "" : ", but " + recovery.problem)
+                               : describe_outcome(recovery),
                      report.branches);
     }
   }

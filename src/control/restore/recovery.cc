@@ -136,4 +136,8 @@ std::string describe_outcome(const Recovery& recovery) {
   return "";
 }
 
+std::string describe_gap(const std::string& gap_lsn) {
+  return gap_lsn.empty() ? "" : "its WAL has a gap at " + gap_lsn + ", where an upload had not finished";
+}
+
 }  // namespace helium::restore

@@ -60,5 +60,7 @@ control::Catalog rewind_catalog(control::Catalog catalog, Lsn end_lsn);
 
 // Describes the outcome in a few words, for a table.
 std::string describe_outcome(const Recovery& recovery);
+// Returns the problem of a timeline for which the pageserver has reported this `gap_lsn`, or "" if that is empty.
+std::string describe_gap(const std::string& gap_lsn);
 
 }  // namespace helium::restore

@@ -273,12 +273,13 @@ Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const Ten
       continue;
     }
     HELIUM_ASSIGN(const TimelineId end_timeline, wire::json_field(response, "end_timeline_id", parse_timeline_id));
+    const std::string gap = describe_gap(response.value("gap_lsn", ""));
     return Recovery{.kind = end_timeline == id.timeline ? Kind::kContinued : Kind::kMovedBack,
                     .timeline = id.timeline,
                     .end_timeline = end_timeline,
                     .end_lsn = end_lsn,
                     .last_commit_time = wire::json_field<std::string>(response, "last_commit_time").value_or(""),
-                    .problem = stored_lsn > end_lsn ? "an object of its WAL is missing or damaged" : "",
+                    .problem = gap.empty() && stored_lsn > end_lsn ? "an object of its WAL is missing or damaged" : gap,
                     .purpose = options.purpose};
   }
 }

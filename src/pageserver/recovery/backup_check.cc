@@ -71,10 +71,8 @@ Result<layer::TimelineIndex> check_index_and_layers(const layer::RemoteTenant& r
 
 // Returns kNotFound or kCorrupt for a damaged segment. If the damaged record begins in an earlier segment, any of its
 // segments may be the cause, and `first_suspect` becomes the first of them.
-Status check_stored_segment(ObjectStore& store, const std::string& key, uint64_t segno, SegmentVerifier& verifier,
-                            uint64_t& first_suspect) {
-  HELIUM_ASSIGN(const Bytes segment, store.get(key));
-  if (segment.size() != pg::kWalSegmentSize) return fail(ErrorCode::kCorrupt, "the WAL segment has the wrong size");
+Status check_stored_segment(const WalDir& dir, uint64_t segno, SegmentVerifier& verifier, uint64_t& first_suspect) {
+  HELIUM_ASSIGN(const Bytes segment, dir.segment(segno).read_all());
   const Status verified = verifier.check(segno, segment);
   if (!verified) first_suspect = pg::wal_segment_number(verifier.verified_lsn());
   return verified;
@@ -84,8 +82,8 @@ Status check_stored_segment(ObjectStore& store, const std::string& key, uint64_t
 Status check_retained_wal(ObjectStore& store, const TenantTimelineId& id, const layer::TimelineIndex& index,
                           BackupCheck& check) {
   const WalDir dir(store, id);
-  HELIUM_ASSIGN(WalDir::Content content, dir.list());
-  content.segments.merge(content.damaged_segments);
+  HELIUM_ASSIGN(const WalDir::Content content, dir.list());
+  HELIUM_ASSIGN(const Lsn proven_lsn, dir.proven_lsn(content));
   uint64_t end_segno = content.segments.empty() ? 0 : *content.segments.rbegin() + 1;
   for (const WalRange range : content.chunks) {
     end_segno = std::max(end_segno, pg::wal_segment_number(range.start));
@@ -105,8 +103,10 @@ Status check_retained_wal(ObjectStore& store, const TenantTimelineId& id, const 
   };
   SegmentVerifier verifier(index.start_lsn);
   for (uint64_t segno = pg::wal_segment_number(index.start_lsn); segno < end_segno; ++segno) {
+    // The upload of this segment may still be running.
+    if (!content.segments.contains(segno) && segno >= pg::wal_segment_number(proven_lsn)) continue;
     uint64_t first_suspect = segno;
-    const Status verified = check_stored_segment(store, dir.segment_key(segno), segno, verifier, first_suspect);
+    const Status verified = check_stored_segment(dir, segno, verifier, first_suspect);
     if (verified) continue;
     HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
     if (const uint64_t first_retained = pg::wal_segment_number(horizon.lsn); segno < first_retained) {
@@ -141,7 +141,7 @@ Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, co
                               RecoveryEnd& end) {
   HELIUM_ASSIGN(const TimelineMetadata metadata, decode_timeline_metadata(index.metadata));
   if (metadata.state) end.lsn = metadata.state->last_record_lsn;
-  HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, id));
+  HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, id, end.lsn));
   HELIUM_ASSIGN(const std::optional<WalChunk> chunk, reader.last_chunk_after(end.lsn));
   if (chunk && metadata.state && !chunk->history.empty() &&
       compare_histories(metadata.state->history, end.lsn, chunk->history, Lsn::max()) != HistoryMatch::kAgrees) {
@@ -164,7 +164,10 @@ Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, co
   };
   while (true) {
     HELIUM_ASSIGN(const std::optional<StoredWalReader::Piece> piece, reader.read(decoder.fed_lsn()));
-    if (!piece) return {};
+    if (!piece) {
+      end.gap_lsn = reader.unfinished_upload_from(decoder.fed_lsn());
+      return {};
+    }
     decoder.feed(piece->wal);
     if (Status checked = check_fed_records(); !checked)
       return fail(std::move(checked).error().context(fmt::format("check object '{}'", piece->key)));

@@ -16,6 +16,7 @@ nlohmann::json to_json(const TimelineId& requested, const RecoveryEnd& end) {
     text[text.find(' ')] = 'T';
     fields["last_commit_time"] = text.substr(0, text.rfind('+')) + "Z";
   }
+  if (end.gap_lsn) fields["gap_lsn"] = to_string(*end.gap_lsn);
   return fields;
 }
 

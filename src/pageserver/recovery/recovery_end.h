@@ -16,6 +16,8 @@ struct RecoveryEnd {
   TimelineId timeline_id;
   Lsn lsn;  // The end of the last whole record.
   std::optional<Timestamp> last_commit_time;
+  // Where a gap begins that ends the WAL, if the upload of a segment was unfinished while later ones had arrived.
+  std::optional<Lsn> gap_lsn = std::nullopt;
 };
 
 // Returns the fields that docs/reference/pageserver-api.md describes, for the recovery of the timeline `requested`.

@@ -43,7 +43,7 @@ Result<StoredWalProgress> ingest_with_ancestors(Tenant& tenant, ObjectStore& sto
                                         std::min(upto, timeline->ancestor_lsn()), request));
     if (!timeline->has_inherited_data()) return ancestor;
   }
-  HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, timeline->id()));
+  HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, timeline->id(), timeline->disk_consistent_lsn()));
   bool is_done = true;
   if (!request.excluded.contains(id) && timeline->last_record_lsn() < std::min(upto, reader.stored_lsn())) {
     HELIUM_TRY(entry.receiver->run_paused([&]() -> Status {
@@ -52,7 +52,8 @@ Result<StoredWalProgress> ingest_with_ancestors(Tenant& tenant, ObjectStore& sto
     }));
   }
   const Lsn end = timeline->last_record_lsn();
-  return StoredWalProgress{is_done, {id, end, std::nullopt}, std::max(end, reader.stored_lsn())};
+  return StoredWalProgress{
+      is_done, {id, end, std::nullopt, reader.unfinished_upload_from(end)}, std::max(end, reader.stored_lsn())};
 }
 
 // No safekeeper may be left from which the WAL could be ingested again after a crash, so the layers must have it.

@@ -253,7 +253,10 @@ std::string Tenant::attach_error() const {
 }
 
 void Tenant::load_offloaded_wal_ends() {
-  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_);
+  std::map<TimelineId, Lsn> ingested;
+  for (const TimelineEntry& entry : timelines())
+    if (entry.timeline) ingested[entry.id.timeline] = entry.timeline->disk_consistent_lsn();
+  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_, ingested);
   if (!ends) return log::info("could not list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)

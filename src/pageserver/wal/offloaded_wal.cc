@@ -17,18 +17,28 @@ Lsn commit_lsn_in_name(std::string_view name) {
 
 }  // namespace
 
-Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant) {
+Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant,
+                                                          const std::map<TimelineId, Lsn>& ingested) {
   const std::string prefix = wal_prefix(tenant);
-  HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(prefix));
   std::map<TimelineId, Lsn> ends;
-  for (const ObjectInfo& object : objects) {
-    const std::string_view key = std::string_view(object.key).substr(prefix.size());
-    const size_t slash = key.find('/');
-    const Result<TimelineId> timeline = parse_timeline_id(key.substr(0, slash));
-    if (!timeline || slash == key.npos) continue;
-    ends[*timeline] = std::max(ends[*timeline], commit_lsn_in_name(key.substr(slash + 1)));
+  std::string after;
+  for (size_t limit = kWalListPage;;) {
+    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list_after(prefix, after, limit));
+    TimelineId last;
+    for (const ObjectInfo& object : objects) {
+      const std::string_view key = std::string_view(object.key).substr(prefix.size());
+      const size_t slash = key.find('/');
+      const Result<TimelineId> timeline = parse_timeline_id(key.substr(0, slash));
+      if (!timeline || slash == key.npos) continue;
+      last = *timeline;
+      ends[last] = std::max(ends[last], commit_lsn_in_name(key.substr(slash + 1)));
+    }
+    if (objects.size() < limit) return ends;
+    const uint64_t segno = ingested.contains(last) ? pg::wal_segment_number(ingested.at(last)) : 0;
+    after = std::max(objects.back().key, WalDir(store, {tenant, last}).segment_key(std::max<uint64_t>(segno, 2) - 2));
+    // A store in a directory reads all names for each call, so a long listing uses few calls.
+    limit = after == objects.back().key ? 2 * limit : kWalListPage;
   }
-  return ends;
 }
 
 }  // namespace helium::pageserver

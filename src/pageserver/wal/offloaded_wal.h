@@ -11,8 +11,10 @@
 
 namespace helium::pageserver {
 
-// Returns, for each timeline of the tenant that has WAL objects, an LSN up to which its WAL was committed. It lists
-// the store once, reads no object, and returns the store's errors. It blocks and is thread safe.
-Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant);
+// Returns, for each timeline of the tenant that has WAL objects, an LSN up to which its WAL was committed. That is the
+// end of its last object, unless it lies before the timeline's LSN in `ingested`. Most earlier segments are not listed,
+// so the cost does not grow with the retained WAL. It returns the store's errors, blocks and is thread safe.
+Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant,
+                                                          const std::map<TimelineId, Lsn>& ingested);
 
 }  // namespace helium::pageserver

@@ -9,6 +9,7 @@
 #include "common/pg/wal/wal_position.h"
 #include "common/pg/wal/wal_segment.h"
 #include "common/object_store/wal_dir.h"
+#include "common/object_store/stored_segment.h"
 
 namespace helium::pageserver {
 namespace {
@@ -66,8 +67,10 @@ std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
 // is nothing to remove.
 Result<Lsn> find_horizon(ObjectStore& store, const WalDir& dir, const std::set<uint64_t>& stored, uint64_t segno) {
   for (auto candidate = stored.upper_bound(segno); candidate != stored.begin() && --candidate != stored.begin();) {
-    HELIUM_ASSIGN(const Bytes segment, store.get(dir.segment_key(*candidate)));
-    if (const auto boundary = first_record_boundary(segment, pg::wal_segment_start(*candidate))) return *boundary;
+    HELIUM_ASSIGN(Bytes object, store.get(dir.segment_key(*candidate)));
+    const Result<Bytes> segment = decode_segment(*candidate, std::move(object));
+    if (!segment) continue;  // A scrub reports the damage.
+    if (const auto boundary = first_record_boundary(*segment, pg::wal_segment_start(*candidate))) return *boundary;
   }
   return Lsn();
 }
@@ -81,7 +84,7 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
   // The most layer bytes whose upload is worth waiting for. The wait delays the maintenance of all other tenants.
   constexpr uint64_t kMaxUploadBacklogBytes = 512 << 20;
   if (timeline.store()->stats().not_uploaded_bytes > kMaxUploadBacklogBytes) return false;
-  HELIUM_ASSIGN(const WalDir::Content content, dir.list());
+  HELIUM_ASSIGN(const WalDir::Content content, dir.list_through(segno));
   HELIUM_ASSIGN(const Lsn lsn, find_horizon(*remote.store(), dir, content.segments, segno));
   if (lsn.is_valid()) {
     const WalHorizon horizon{lsn, witness_term(history, lsn)};

@@ -122,6 +122,7 @@ class PushSession {
   }
   Status on(const wire::Append& append) {
     if (!elected_) return refuse({ErrorCode::kInvalid, "received WAL before an election result"});
+    delay_for_backup(append);
     delay_if_lagging(append);
     if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
     const MutexLock lock(mutex_);
@@ -149,6 +150,13 @@ class PushSession {
       log::info("delaying WAL because the timeline exceeds the lag limit", {{"timeline", to_string(timeline_.id())}});
     const MutexLock lock(timeline_.lag_delay_mutex());
     std::this_thread::sleep_for(std::chrono::microseconds(append.wal.size()));
+  }
+
+  void delay_for_backup(const wire::Append& append) {
+    const std::chrono::microseconds delay = timeline_.backup_delay().load() * std::ssize(append.wal) / (1 << 20);
+    if (delay.count() == 0) return;
+    const MutexLock lock(timeline_.lag_delay_mutex());
+    std::this_thread::sleep_for(delay);
   }
 
   // Returns true if a response is due and the receiving thread should send it.

@@ -90,8 +90,10 @@ class TestTimeline {
   fs::path dir() const { return temp_.path() / "tl"; }
   Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
     timeline.reset();
-    HELIUM_ASSIGN(timeline,
-                  Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, dir(), 1, metrics));
+    HELIUM_ASSIGN(
+        timeline,
+        Timeline::open({.disk = std::move(disk), .time = &time, .store = store, .compresses_segments = compresses},
+                       dir(), 1, metrics));
     return {};
   }
   // Reopens the timeline as after a crash, discarding what its destructor writes.
@@ -204,6 +206,7 @@ class TestTimeline {
   Metrics metrics;
   std::shared_ptr<MemoryStore> store = std::make_shared<MemoryStore>();
   std::shared_ptr<Timeline> timeline;
+  bool compresses = false;
   uint64_t promised_term = 0;
   TermHistory history;
   Lsn acknowledged = kStart;
@@ -525,6 +528,60 @@ TEST(TimelineBackup, OnlyNewCommittedWalIsUploadedAndALostStoreIsRefilled) {
   for (const ObjectInfo& object : objects) ASSERT_TRUE(fixture.store->remove(object.key));
   ASSERT_TRUE(fixture.back_up());
   fixture.check_store_has_everything();
+}
+
+TEST(TimelineBackup, SegmentsAreSentAtOnceAndNothingPassesOneThatFailed) {
+  TestTimeline fixture;
+  fixture.compresses = true;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write((kSegmentUploadWindow + 1) * kSegment));
+  const WalDir dir(*fixture.store, fixture.timeline->id());
+  const uint64_t failing = pg::wal_segment_number(kStart) + 1;
+  std::atomic<uint64_t> puts = 0;
+  fixture.store->before = [&](MemoryStore::Operation operation, std::string_view key) -> Status {
+    if (operation != MemoryStore::Operation::kPut) return {};
+    ++puts;
+    EXPECT_TRUE(test::eventually([&] { return puts >= kSegmentUploadWindow; }, std::chrono::seconds(60)));
+    return key == dir.segment_key(failing) ? fail(ErrorCode::kUnavailable, "the request failed") : Status();
+  };
+  EXPECT_FALSE(fixture.back_up());
+  EXPECT_EQ(puts, kSegmentUploadWindow);
+  EXPECT_EQ(fixture.timeline->view().backup_lsn, pg::wal_segment_start(failing));
+  EXPECT_EQ(StoredWalReader::open(*fixture.store, fixture.timeline->id())->unfinished_upload_from(kStart),
+            pg::wal_segment_start(failing));
+
+  fixture.store->before = nullptr;
+  ASSERT_TRUE(fixture.open() && fixture.back_up());
+  EXPECT_LT(dir.list()->bytes, kSegment);
+  ASSERT_TRUE(fixture.store->put(dir.segment_key(failing), as_bytes("damaged"), PutMode::kReplace));
+  EXPECT_FALSE(fixture.timeline->evictor().evict());
+  ASSERT_TRUE(WalBackup({}, real_time(), fixture.metrics).repair(fixture.timeline, dir.segment_key(failing)));
+  fixture.run_offloader(Age(0));
+  EXPECT_EQ(fixture.segments_on_disk(), 0u);
+  fixture.check_store_has_everything();
+  fixture.check_nothing_is_lost();
+}
+
+TEST(TimelineBackup, APeersUploadCountsOnlyAfterTheComparisonAndForKnownWal) {
+  ManualTime time;
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(1000));
+  const TimelineWal::WriterGuard writer(fixture.timeline->wal());
+  const TenantTimelineId id = fixture.timeline->id();
+  WalBackup backup({}, time, fixture.metrics);
+  const auto has_backlog = [&] {
+    backup.observe(fixture.timeline, fixture.timeline->retention_inputs());
+    return backup.has_backlog(id);
+  };
+  fixture.store->before = [](auto, auto) -> Status { return fail(ErrorCode::kUnavailable, "the request failed"); };
+  ASSERT_TRUE(!backup.upload(fixture.timeline) && has_backlog());
+  backup.on_peer_upload(id, Lsn::max());
+  EXPECT_TRUE(has_backlog());
+  fixture.store->before = nullptr;
+  ASSERT_TRUE(backup.upload(fixture.timeline));
+  backup.on_peer_upload(id, Lsn::max());
+  EXPECT_TRUE(fixture.write(1000) && has_backlog());
+  backup.on_peer_upload(id, fixture.acknowledged);
+  EXPECT_FALSE(has_backlog());
 }
 
 TEST(TimelineBackup, DamagedWalIsNotUploaded) {

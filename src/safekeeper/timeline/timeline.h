@@ -53,6 +53,8 @@ class Timeline {
   WalEvictor& evictor() { return evictor_; }
   TimelineWal& wal() { return wal_; }
   Mutex& lag_delay_mutex() { return lag_delay_mutex_; }
+  // The delay for each megabyte of appended WAL (backup_throttle.h). WalBackup sets it, and run_push() applies it.
+  std::atomic<std::chrono::microseconds>& backup_delay() { return backup_delay_; }
   TimelineListeners& listeners() { return listeners_; }
   const TimelineListeners& listeners() const { return listeners_; }
 
@@ -100,6 +102,7 @@ class Timeline {
   const TimelineContext context_;
   TimelineListeners listeners_;
   Mutex lag_delay_mutex_;  // Serializes the delays of run_push(), so that more connections do not shorten them.
+  std::atomic<std::chrono::microseconds> backup_delay_{};
   TimelineState state_;
   ControlFileWriter control_file_;
   TimelineWal wal_;

@@ -7,7 +7,8 @@
 namespace helium::safekeeper {
 namespace {
 
-constexpr uint64_t kReadAheadBytes = 1024 * 1024;  // Size of a request to the object store.
+// A read from the object store ends at a multiple of this size, which is also the end of a compressed frame.
+constexpr uint64_t kReadAheadBytes = 4 << 20;
 
 }  // namespace
 
@@ -64,9 +65,8 @@ Status TimelineReader::read_from_store(Lsn start, MutableByteView bytes) {
   }
   while (!bytes.empty()) {
     if (start < read_ahead_start_ || start >= read_ahead_start_ + read_ahead_.size()) {
-      const uint64_t segment_left = pg::kWalSegmentSize - pg::wal_segment_offset(start);
       read_ahead_.clear();  // Leaves the buffer empty if the read fails.
-      Bytes piece(std::min(kReadAheadBytes, segment_left));
+      Bytes piece(kReadAheadBytes - start.bytes() % kReadAheadBytes);
       HELIUM_TRY(archive->read(start, piece));
       read_ahead_ = std::move(piece);
       read_ahead_start_ = start;

@@ -3,7 +3,7 @@
 //
 // After an object store error it retries with a backoff of up to a minute, and trims nothing meanwhile. A content error
 // (other bytes under a segment's name, or damage in the local segment) is logged as an error and retried every minute.
-// The class is not thread safe, but several instances may work on the same timeline.
+// The class is not thread safe.
 
 #pragma once
 
@@ -37,12 +37,6 @@ class Offloader {
   // Drops the state of a deleted timeline.
   void remove_timeline(const TenantTimelineId& id) { states_.erase(id); }
 
-  // Uploads the finished segments before `lsn` that no member has reported as uploaded, without waiting for this
-  // member's turn. `lsn` must be committed.
-  Status upload_segments_before(Timeline& timeline, Lsn lsn);
-  // Uploads the segments on the local disk that were uploaded before, but that the object store has lost.
-  Status upload_lost_segments(Timeline& timeline);
-
  private:
   using TimePoint = TimeSource::TimePoint;
   struct State {
@@ -57,9 +51,6 @@ class Offloader {
     TimePoint verifier_used_at{};
   };
   bool offload(Timeline& timeline, const RetentionInputs& inputs, const PeerSilence& silence, State& state);
-  Status offload_segments(Timeline& timeline, const RetentionInputs& inputs, SegmentVerifier& verifier,
-                          bool& has_more_work);
-  Status upload_segment(Timeline& timeline, const RetentionInputs& inputs, uint64_t segno, SegmentVerifier& verifier);
   void trim(Timeline& timeline, const RetentionInputs& inputs, State& state);
   void unload_if_idle(Timeline& timeline, const RetentionInputs& inputs, State& state);
   void on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state);
@@ -69,7 +60,6 @@ class Offloader {
   const TimeSource& time_;
   Metrics& metrics_;
   std::map<TenantTimelineId, State> states_;
-  Bytes segment_;  // Segment buffer, allocated at the first upload.
 };
 
 }  // namespace helium::safekeeper

@@ -32,6 +32,11 @@ void UploadSchedule::on_uploaded(Lsn lsn) {
   if (backlog_.empty()) backlog_.shrink_to_fit();
 }
 
+void UploadSchedule::on_segments_uploaded(Lsn backup_lsn, TimePoint now) {
+  if (backup_lsn > uploaded_lsn_) segment_uploaded_at_ = now;
+  on_uploaded(backup_lsn);
+}
+
 void UploadSchedule::make_urgent(TimePoint now) {
   if (!is_urgent()) urgent_since_ = now;
   urgent_lsn_ = commit_lsn_;
@@ -45,6 +50,10 @@ Age UploadSchedule::lag(TimePoint now) const {
 bool UploadSchedule::is_due(size_t rank, TimePoint now) const {
   if (!has_backlog()) return false;
   const int steps = static_cast<int>(std::min(rank, kLastDelayedRank));
+  const bool is_advancing =
+      segment_uploaded_at_ && now - *segment_uploaded_at_ < steps * std::min(interval_ * 2 / 5, kUploaderStallTimeout);
+  const bool lacks_segment = backup_start(commit_lsn_) > uploaded_lsn_;
+  if (is_advancing && (lacks_segment || !is_urgent())) return false;
   if (is_urgent() && now - urgent_since_ >= steps * kUrgentUploadStep) return true;
   // The ranks upload after 50, 65 and 80 % of the interval. The rest is left for the upload itself.
   return lag(now) >= interval_ * (50 + 15 * steps) / 100;

@@ -1,8 +1,8 @@
 // UploadSchedule tracks which committed WAL of one timeline the object store lacks, and since when. From that it
 // decides when this member uploads the timeline's unfinished segment.
 //
-// The members do not coordinate. Each has a rank, and a lower rank waits less. A later member first lists the store, so
-// it normally finds the work done and waits again. If the others are down, it uploads, still within the interval.
+// Each member has a rank, and a lower rank waits less. A later member normally learns through the broker that the work
+// is done, and makes no request. If the others are down, it uploads, still within the interval.
 // docs/internals/wal-backup.md explains the times. The class does no I/O, reads no clock, and is not thread safe.
 
 #pragma once
@@ -33,6 +33,8 @@ class UploadSchedule {
   void on_unchanged_until(TimePoint time) { observed_at_ = std::max(observed_at_, time); }
   // Records that the store has all WAL up to `lsn`.
   void on_uploaded(Lsn lsn);
+  // Like on_uploaded(), for the timeline's backup_lsn. While it advances, the later ranks leave the upload to others.
+  void on_segments_uploaded(Lsn backup_lsn, TimePoint now);
   // Makes the WAL that is committed now due within seconds, for example because the compute has stopped.
   void make_urgent(TimePoint now);
 
@@ -58,6 +60,7 @@ class UploadSchedule {
   std::vector<Batch> backlog_;  // The committed WAL after uploaded_lsn_, in order.
   Lsn urgent_lsn_;              // The WAL up to here has been urgent since urgent_since_.
   TimePoint urgent_since_{};
+  std::optional<TimePoint> segment_uploaded_at_;
 };
 
 }  // namespace helium::safekeeper

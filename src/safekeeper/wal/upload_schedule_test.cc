@@ -72,6 +72,23 @@ TEST(UploadSchedule, TheModelFindsEveryPlantedBug) {
   EXPECT_TRUE(run_schedule_model(0, 0, ScheduleBug::kAssumesOthersUploadedAll).has_understated_lag);
 }
 
+TEST(UploadSchedule, ALaterRankUploadsABacklogOnlyWhenTheSegmentsStopArriving) {
+  ManualTime time;
+  UploadSchedule schedule(kScheduleStart, kScheduleInterval, time.now());
+  schedule.on_commit(Lsn(1 << 30), time.now());
+  schedule.make_urgent(time.now());
+  for (uint64_t segno = 1; segno < 20; ++segno) {
+    schedule.on_segments_uploaded(Lsn(segno << 24), time.now());
+    time.advance(Age(15'000));
+    EXPECT_TRUE(schedule.is_due(0, time.now()));
+    EXPECT_FALSE(schedule.is_due(1, time.now()));
+  }
+  schedule.on_segments_uploaded(schedule.uploaded_lsn(), time.now());
+  time.advance(Age(5000));
+  EXPECT_TRUE(schedule.is_due(1, time.now()));
+  EXPECT_FALSE(schedule.is_due(2, time.now()));
+}
+
 TEST(UploadSchedule, UrgentWalIsDueByRankAndAnIdleTimelineNever) {
   ManualTime time;
   UploadSchedule schedule(kScheduleStart, kScheduleInterval, time.now());

@@ -94,33 +94,29 @@ WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineI
 
 std::string WalArchive::describe() const { return fmt::format("{} in {}", wal_dir_.prefix(), store_->describe()); }
 
-Status WalArchive::put_segment(uint64_t segno, ByteView segment, const std::string& file) {
-  CHECK(segment.size() == pg::kWalSegmentSize);
-  const std::string key = wal_dir_.segment_key(segno);
-  const Status put = store_->put_or_link(key, segment, file);
+Status WalArchive::put_segment(uint64_t segno, ByteView object, const std::string& file) {
+  const StoredSegment stored = wal_dir_.segment(segno);
+  const Status put = store_->put_or_link(stored.key, object, file);
   if (put || put.error().code != ErrorCode::kExists) return put;
-  HELIUM_ASSIGN(const Bytes existing, store_->get(key));
-  if (std::ranges::equal(existing, segment)) return {};
-  const auto difference = std::ranges::mismatch(existing, segment);
-  return fail(ErrorCode::kCorrupt,
-              fmt::format("object '{}' in {} differs from this safekeeper's committed WAL at offset {} (the object has "
-                          "{} bytes)",
-                          key, store_->describe(), difference.in1 - existing.begin(), existing.size()),
-              "Compare both copies with pg_waldump, and move the wrong one away.");
-}
-
-Result<bool> WalArchive::has_segment(uint64_t segno) const {
-  const Result<uint64_t> size = store_->size(wal_dir_.segment_key(segno));
-  if (!size && size.error().code == ErrorCode::kNotFound) return false;
-  if (!size) return fail(size.error());
-  return *size == pg::kWalSegmentSize;
+  const Result<Bytes> existing = stored.read_all();
+  if (!existing && existing.error().code != ErrorCode::kCorrupt) return fail(existing.error());
+  HELIUM_ASSIGN(const Bytes segment, decode_segment(segno, Bytes(object.begin(), object.end())));
+  if (existing && as_text(*existing) == as_text(segment)) return {};
+  const std::string detail =
+      existing ? fmt::format(" at offset {}", std::ranges::mismatch(*existing, segment).in2 - segment.begin())
+               : ": " + existing.error().message;
+  return fail(
+      ErrorCode::kCorrupt,
+      fmt::format("object '{}' in {} differs from this safekeeper's committed WAL{}", stored.key, store_->describe(),
+                  detail),
+      "Compare both copies with pg_waldump, and move the wrong one away. 'zstd -d' decompresses an object from S3.");
 }
 
 Status WalArchive::read(Lsn start, MutableByteView bytes) const {
   while (!bytes.empty()) {
     const uint32_t offset = pg::wal_segment_offset(start);
     const MutableByteView part = bytes.first(std::min<uint64_t>(bytes.size(), pg::kWalSegmentSize - offset));
-    if (Status status = store_->get_range(wal_dir_.segment_key(pg::wal_segment_number(start)), offset, part); !status) {
+    if (Status status = wal_dir_.segment(pg::wal_segment_number(start)).read(offset, part); !status) {
       Error error = std::move(status).error();
       if (error.code == ErrorCode::kNotFound) error = missing_segment_error(start, std::move(error));
       return fail(
@@ -141,11 +137,12 @@ Error WalArchive::missing_segment_error(Lsn at, Error error) const {
           .hint = "Recreate a standby that needs this WAL from a new base backup."};
 }
 
-Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
-  HELIUM_ASSIGN(const WalDir::Content content, wal_dir_.list());
-  uint64_t next = pg::wal_segment_number(from);
-  while (content.segments.contains(next)) ++next;
-  return pg::wal_segment_start(next);
+Result<Lsn> WalArchive::end_of_segments(Lsn from, Lsn upto) const {
+  for (; from < upto; from = from + pg::kWalSegmentSize) {
+    HELIUM_ASSIGN(const bool is_stored, has_segment(pg::wal_segment_number(from)));
+    if (!is_stored) break;
+  }
+  return from;
 }
 
 }  // namespace helium::safekeeper

@@ -16,6 +16,8 @@
 #include "common/base/result.h"
 #include "common/object_store/wal_dir.h"
 #include "common/object_store/segment_verifier.h"
+#include <atomic>
+#include "common/base/threads/mutex.h"
 
 namespace helium::safekeeper {
 
@@ -45,22 +47,27 @@ class WalArchive {
  public:
   WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline);
 
-  // Uploads a segment. Succeeds if the object already exists with the same bytes. If it has other bytes, returns
-  // kCorrupt and leaves it unchanged. `file` optionally names a local file with the same bytes, which the store may
-  // hard-link.
-  Status put_segment(uint64_t segno, ByteView segment, const std::string& file = "");
+  // Uploads a plain or compressed segment (stored_segment.h). Succeeds if the object already exists with the same WAL.
+  // If it has other WAL, returns kCorrupt and leaves it unchanged. `file` optionally names a local file with the bytes
+  // of `object`, which the store may hard-link.
+  Status put_segment(uint64_t segno, ByteView object, const std::string& file = "");
   // Returns true if the segment exists with its full size.
-  Result<bool> has_segment(uint64_t segno) const;
+  Result<bool> has_segment(uint64_t segno) const { return wal_dir_.segment(segno).is_complete(); }
   // Fills `bytes` with WAL from `start`, reading finished segments only.
   Status read(Lsn start, MutableByteView bytes) const;
-  // Returns the end of the contiguous run of stored segments that begins at the segment start `from`.
-  Result<Lsn> end_of_segments(Lsn from) const;
+  // Returns the end of the contiguous run of stored segments that begins at the segment start `from`. It checks
+  // each of them, and stops at `upto`.
+  Result<Lsn> end_of_segments(Lsn from, Lsn upto = Lsn::max()) const;
   // Returns the expiry horizon, the point where the retained WAL begins. Earlier segments are older than the retention
   // period and may have been deleted.
   Result<WalHorizon> horizon() const { return wal_dir_.horizon(); }
 
   // Returns the key prefix and the store's name, for messages.
   std::string describe() const;
+
+  // Serializes the batches of uploads, so that two threads of a safekeeper do not send the same ones.
+  Mutex batch_mutex;
+  std::atomic<uint64_t> batch_limit = kSegmentUploadWindow;  // The most segments in the next batch.
 
  private:
   Error missing_segment_error(Lsn at, Error error) const;

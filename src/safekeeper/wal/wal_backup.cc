@@ -8,7 +8,7 @@
 #include "common/object_store/wal_tail.h"
 #include "common/pg/constants.h"
 #include "safekeeper/timeline/timeline_reader.h"
-#include "safekeeper/wal/offloader.h"
+#include "safekeeper/wal/segment_upload.h"
 #include "common/pg/wal/wal_segment.h"
 
 namespace helium::safekeeper {
@@ -18,6 +18,7 @@ constexpr size_t kBackupThreads = 8;
 // After a start, thousands of idle timelines are compared with the store. Only this many may be queued, so that they do
 // not delay the timelines that are in use.
 constexpr size_t kMaxQueuedComparisons = 256;
+constexpr uint32_t kUploadsPerListing = 4;
 constexpr Backoff kBackupBackoff{Age(1000), Age(8000)};
 constexpr Age kMarkerPollInterval{500};
 constexpr Age kMarkerRetryDelay{2000};
@@ -72,7 +73,8 @@ Result<Bytes> rebuild_wal_object(Timeline& timeline, const std::string& key) {
   if (const auto segno = parse_segment_name(name); segno && dir.segment_key(*segno) == key) {
     HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
     if (*segno < pg::wal_segment_number(horizon.lsn)) return fail(ErrorCode::kLsnTooOld, "the segment has expired");
-    return read_verified_segment(timeline, *segno);
+    HELIUM_ASSIGN(Bytes segment, read_verified_segment(timeline, *segno));
+    return encode_segment(timeline, *segno, std::move(segment));
   }
   const TimelineView view = timeline.view();
   const std::optional<WalRange> range = parse_chunk_name(name);
@@ -104,18 +106,41 @@ void WalBackup::observe(const std::shared_ptr<Timeline>& timeline, const Retenti
   if (inputs.commit_lsn == inputs.start_lsn) entry.is_compared = true;
   entry.schedule.on_unchanged_until(all_observed_at_);
   entry.schedule.on_commit(inputs.commit_lsn, now);
-  if (entry.is_compared) entry.schedule.on_uploaded(inputs.backup_lsn);
+  if (entry.is_compared) entry.schedule.on_segments_uploaded(inputs.backup_lsn, now);
+  const std::chrono::microseconds delay = entry.throttle.update(
+      std::max(inputs.backup_lsn, backup_start(inputs.start_lsn)), inputs.commit_lsn, options_.interval, now);
+  if (timeline->backup_delay().exchange(delay).count() == 0 && delay.count() > 0)
+    log::info("delaying WAL because the object store takes it too slowly", {{"timeline", to_string(timeline->id())}});
   if (!entry.schedule.has_backlog()) return;
   if (!inputs.has_writers || !entry.is_compared) entry.schedule.make_urgent(now);
   if (entry.is_queued || now < entry.retry_at || is_finishing_) return;
   if (!entry.is_compared && !inputs.has_writers && queued_uploads_ >= kMaxQueuedComparisons) return;
   const size_t rank = uploader_rank(timeline->constants().safekeeper_id, inputs.peers, timeline->id().timeline);
-  if (entry.schedule.is_due(rank, now)) queue_upload(entry);
+  if (!entry.schedule.is_due(rank, now)) return;
+  const bool needs_listing = ++entry.scheduled_uploads % kUploadsPerListing == 0 || !inputs.has_writers ||
+                             !entry.error.empty() || entry.own_uploaded_lsn != entry.schedule.uploaded_lsn();
+  queue_upload(entry, needs_listing ? Lsn() : entry.own_uploaded_lsn);
 }
 
 void WalBackup::on_all_observed(TimePoint time) {
   const MutexLock lock(mutex_);
   all_observed_at_ = time;
+}
+
+Lsn WalBackup::uploaded_lsn(const TenantTimelineId& id) const {
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(id);
+  return found != entries_.end() && found->second.is_compared ? found->second.schedule.uploaded_lsn() : Lsn();
+}
+
+// A report may be older than a loss of the store. It therefore never replaces this member's own comparison, and does
+// not count for WAL that this member gets later.
+void WalBackup::on_peer_upload(const TenantTimelineId& id, Lsn uploaded_lsn) {
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(id);
+  if (found == entries_.end() || !found->second.is_compared) return;
+  UploadSchedule& schedule = found->second.schedule;
+  schedule.on_uploaded(std::min(uploaded_lsn, schedule.commit_lsn()));
 }
 
 bool WalBackup::has_backlog(const TenantTimelineId& id) const {
@@ -150,12 +175,12 @@ void WalBackup::remove_timeline(const TenantTimelineId& id) {
   const MutexLock upload_lock(*removed.mapped().upload_mutex);
 }
 
-void WalBackup::queue_upload(Entry& entry) {
+void WalBackup::queue_upload(Entry& entry, Lsn known_lsn) {
   entry.is_queued = true;
   ++queued_uploads_;
-  uploads_.submit([this, weak = entry.timeline] {
+  uploads_.submit([this, known_lsn, weak = entry.timeline] {
     const std::shared_ptr<Timeline> timeline = weak.lock();
-    if (timeline) (void)upload(timeline);  // The entry records the error.
+    if (timeline) (void)upload(timeline, known_lsn);  // The entry records the error.
     const MutexLock lock(mutex_);
     if (timeline && entries_.contains(timeline->id())) entries_.at(timeline->id()).is_queued = false;
     --queued_uploads_;
@@ -165,7 +190,7 @@ void WalBackup::queue_upload(Entry& entry) {
 
 // -- uploading --------------------------------------------------------------------------------------------------------
 
-Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline) {
+Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline, Lsn known_lsn) {
   const auto canceled = [] { return fail(ErrorCode::kCanceled, "the timeline is stopping"); };
   MutexLock lock(mutex_);
   if (timeline->stopping()) return canceled();
@@ -176,7 +201,7 @@ Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline) {
 
   const MutexLock upload_lock(*upload_mutex);
   if (timeline->stopping()) return canceled();
-  const Result<Lsn> uploaded = upload_to_store(*timeline, must_compare);
+  const Result<Lsn> uploaded = upload_to_store(*timeline, must_compare, known_lsn);
 
   lock.lock();
   if (timeline->stopping() || store_losses != store_losses_) return uploaded;
@@ -186,6 +211,7 @@ Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline) {
     return uploaded;
   }
   entry.schedule.on_uploaded(*uploaded);
+  entry.own_uploaded_lsn = *uploaded;
   entry.is_compared = true;
   entry.is_reported_late = false;
   entry.backoff = Age(0);
@@ -207,15 +233,18 @@ Status WalBackup::repair(const std::shared_ptr<Timeline>& timeline, const std::s
   return timeline->environment().store->put(key, content, PutMode::kReplace);
 }
 
-Result<Lsn> WalBackup::upload_to_store(Timeline& timeline, bool must_compare) {
+Result<Lsn> WalBackup::upload_to_store(Timeline& timeline, bool must_compare, Lsn known_lsn) {
   const TimelineView view = timeline.view();
-  Offloader offloader({.safekeeper_id = timeline.constants().safekeeper_id}, time_, metrics_);
-  if (must_compare) HELIUM_TRY(offloader.upload_lost_segments(timeline));
-  HELIUM_TRY(offloader.upload_segments_before(timeline, view.commit_lsn));
+  if (must_compare) HELIUM_TRY(upload_lost_segments(timeline, metrics_));
+  HELIUM_TRY(upload_segments_before(timeline, view.commit_lsn, metrics_));
+  // If the last segment was finished meanwhile, it needs no chunk.
+  const Lsn end = std::max(view.commit_lsn, backup_start(timeline.view().commit_lsn));
+  HELIUM_TRY(upload_segments_before(timeline, end, metrics_));
   const WalTail tail{.id = timeline.id(),
-                     .range = {last_segment_start(view.commit_lsn, view.start_lsn), view.commit_lsn},
+                     .range = {last_segment_start(end, view.start_lsn), end},
                      .history = view.committed_history,
-                     .read = [&](WalRange range) { return read_tail(timeline, range); }};
+                     .read = [&](WalRange range) { return read_tail(timeline, range); },
+                     .uploaded_lsn = must_compare ? Lsn() : known_lsn};
   HELIUM_ASSIGN(const TailUpload result, upload_wal_tail(*timeline.environment().store, tail));
   if (result.bytes > 0) metrics_.count_chunk(result.bytes);
   return result.uploaded_lsn;

@@ -20,6 +20,7 @@
 #include "common/object_store/marker.h"
 #include "safekeeper/timeline/timeline.h"
 #include "safekeeper/wal/upload_schedule.h"
+#include "safekeeper/wal/backup_throttle.h"
 
 namespace helium::safekeeper {
 
@@ -54,6 +55,10 @@ class WalBackup {
   // Records that observe() has seen all commits before `time`. The next commit on a timeline that was not observed for
   // a long time then does not count as old.
   void on_all_observed(TimeSource::TimePoint time);
+  // Returns the LSN up to which the store has the timeline's WAL, or 0 if that is not known. The other members get it
+  // through the broker and pass it to on_peer_upload(), so that they need no request of their own.
+  Lsn uploaded_lsn(const TenantTimelineId& id) const;
+  void on_peer_upload(const TenantTimelineId& id, Lsn uploaded_lsn);
   // Returns true if the store may lack WAL of the timeline that observe() has seen.
   bool has_backlog(const TenantTimelineId& id) const;
   // Returns true if the store has lost objects since the last call. Any timeline may then have a backlog.
@@ -64,8 +69,8 @@ class WalBackup {
   void remove_timeline(const TenantTimelineId& id);
 
   // Uploads the timeline's committed WAL now, and returns the LSN up to which the store has it. Passes on the errors of
-  // the store and the disk.
-  Result<Lsn> upload(const std::shared_ptr<Timeline>& timeline);
+  // the store and the disk. See WalTail::uploaded_lsn for `known_lsn`.
+  Result<Lsn> upload(const std::shared_ptr<Timeline>& timeline, Lsn known_lsn = {});
   // Replaces the segment or chunk with this key by this safekeeper's committed WAL, after verifying that WAL. Returns
   // kLsnTooOld or kNotFound if it lacks the WAL, kCorrupt if its copy is damaged too, and the store's errors.
   Status repair(const std::shared_ptr<Timeline>& timeline, const std::string& key);
@@ -85,8 +90,11 @@ class WalBackup {
   struct Entry {
     std::weak_ptr<Timeline> timeline;
     UploadSchedule schedule;
+    BackupThrottle throttle{};
     std::shared_ptr<Mutex> upload_mutex = std::make_shared<Mutex>();  // Held during an upload. Locked before mutex_.
     bool is_compared = false;  // Whether the store was checked for WAL that it should already have.
+    Lsn own_uploaded_lsn{};    // The result of this member's last upload.
+    uint32_t scheduled_uploads = 0;
     bool is_queued = false;
     bool is_reported_late = false;
     TimePoint retry_at{};
@@ -94,8 +102,8 @@ class WalBackup {
     std::string error{};
   };
   Entry& entry_of(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
-  void queue_upload(Entry& entry) REQUIRES(mutex_);
-  Result<Lsn> upload_to_store(Timeline& timeline, bool must_compare);
+  void queue_upload(Entry& entry, Lsn known_lsn = {}) REQUIRES(mutex_);
+  Result<Lsn> upload_to_store(Timeline& timeline, bool must_compare, Lsn known_lsn);
   void on_upload_failed(const TenantTimelineId& id, Entry& entry, const Error& error) REQUIRES(mutex_);
 
   const Options options_;

@@ -68,8 +68,9 @@ Status find_lost_wal(ObjectStore& store, const state::ClusterConfig& uploaded, c
     if (timeline == nullptr || timeline->creation || !timeline->branch.is_listed() || timeline->branch.is_purging ||
         expected == request.uploaded_lsns.end())
       continue;
-    HELIUM_ASSIGN(const auto reader, StoredWalReader::open(store, id));
-    if (std::max(reader.stored_lsn(), found.end_lsn) < Lsn(expected->second))
+    HELIUM_ASSIGN(const auto reader, StoredWalReader::open(store, id, found.end_lsn));
+    const Lsn stored_lsn = reader.unfinished_upload_from(found.end_lsn).value_or(reader.stored_lsn());
+    if (std::max(stored_lsn, found.end_lsn) < Lsn(expected->second))
       check.problems.push_back(fmt::format("the store has lost the newest WAL of branch '{}'", timeline->branch_name));
   }
   return {};
