@@ -36,6 +36,8 @@
 #include "common/base/text/program_options.h"
 #include "common/base/output.h"
 #include "common/object_store/read_only_store.h"
+#include "pageserver/layer/compaction/machine_size.h"
+#include "pageserver/layer/files/block_cache.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -52,10 +54,10 @@ struct Arguments {
   bool check_redo = false;
   uint64_t checkpoint_distance_mb = 64;
   uint64_t checkpoint_timeout_s = 600;
-  uint64_t page_cache_mb = 64;
+  layer::MachineSize machine = layer::own_machine_size();
   int background_nice = layer::default_background_nice();
   StoreLocation object_store;
-  std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
+  std::string disk_budget, memory_budget, job_budget;
   uint64_t disk_reserve_bytes = 0;
   std::string fsck_tenant;
   CheckArguments check;
@@ -118,8 +120,14 @@ StorageGrants pageserver_grants(Arguments& arguments) {
 }
 
 Status set_storage_options(const Arguments& arguments, Marker::Options marker, TenantsOptions& options) {
-  HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
-  HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
+  const layer::MachineSize machine{arguments.machine.cores,
+                                   std::max<uint64_t>(arguments.machine.memory_bytes, 256 << 20)};
+  options.store.block_cache =
+      std::make_shared<layer::BlockCache>(machine.data_cache_bytes(), machine.index_cache_bytes());
+  options.store.version_cache = std::make_shared<layer::VersionCache>(machine.version_cache_bytes());
+  const auto size_or = [](const std::string& text, uint64_t bytes) { return text.empty() ? bytes : parse_size(text); };
+  HELIUM_ASSIGN(options.memory_bytes, size_or(arguments.memory_budget, machine.ingest_bytes()));
+  HELIUM_ASSIGN(const uint64_t job_bytes, size_or(arguments.job_budget, machine.job_bytes_per_second()));
   if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
   if (arguments.disk_reserve_bytes > 0)
     options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
@@ -162,7 +170,6 @@ Result<int> run(Arguments arguments) {
   HELIUM_ASSIGN(const Fd lock, lock_data_dir(options.data_dir, arguments.data_dir));
 
   const auto metrics = std::make_shared<Metrics>();
-  options.store.version_cache = std::make_shared<layer::VersionCache>(arguments.page_cache_mb << 20);
   options.timeline.checkpoint_distance_bytes = arguments.checkpoint_distance_mb << 20;
   options.timeline.checkpoint_timeout = std::chrono::seconds(arguments.checkpoint_timeout_s);
   options.timeline.check_redo = arguments.check_redo;
@@ -184,6 +191,8 @@ Result<int> run(Arguments arguments) {
   log::info("pageserver started", {{"id", arguments.id},
                                    {"page_service", to_string(listen_pg)},
                                    {"http", to_string(listen_http)},
+                                   {"cores", arguments.machine.cores},
+                                   {"memory_bytes", arguments.machine.memory_bytes},
                                    {"background_nice", arguments.background_nice},
                                    {"check_redo", arguments.check_redo}});
   const int signal = wait_for_stop(watch);
@@ -234,11 +243,9 @@ int main(int argc, char** argv) {
                  "this age, in seconds")
       .in_range(1, 86400)
       .show_default();
-  app.add_option("--page-cache-mb", arguments.page_cache_mb,
-                 "Size of the cache of reconstructed pages and relation sizes, "
-                 "in MB")
-      .in_range(1, 65536)
-      .show_default();
+  app.add_option(
+      "--memory-bytes", arguments.machine.memory_bytes,
+      "Memory from which the sizes of the caches and the default of --memory-budget are derived. The default is that of the machine or cgroup");
   app.add_option("--background-nice", arguments.background_nice,
                  "Nice value of the ingest, flush and compaction threads. The default is 19 if the pageserver has "
                  "its own scheduling group, and otherwise 0")
@@ -255,12 +262,10 @@ int main(int argc, char** argv) {
                  "Free disk space, in bytes, that layer files must not use");
   app.add_option("--memory-budget", arguments.memory_budget,
                  "Maximum memory, for all timelines together, for ingested WAL "
-                 "that is not flushed to layer files yet")
-      .show_default();
+                 "that is not flushed to layer files yet");
   app.add_option("--job-budget", arguments.job_budget,
                  "Maximum amount that compaction writes per second, before "
-                 "compression. 0 means no limit")
-      .show_default();
+                 "compression. 0 means no limit");
   app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit").needs(store);
   app.add_option("--check-backup", arguments.check.tenant,
                  "Print as JSON up to where this tenant's timelines can be recovered from the object store, and exit")

@@ -2,8 +2,8 @@
 // given one.
 //
 // A read that needs a slower tier fails with kUnavailable, and was_exceeded() then returns true. The caller must
-// discard the result and retry on a thread that may wait longer. Without a limit, reads use any tier. Limits cannot be
-// nested.
+// discard the result and retry on a thread that may wait longer. Without a limit, reads use any tier. A nested limit
+// can only be stricter, and does not mark the outer one as exceeded.
 
 #pragma once
 
@@ -16,8 +16,10 @@ enum class ReadTier { kMemory, kDisk, kObjectStore };
 
 class ReadTierLimit {
  public:
-  explicit ReadTierLimit(ReadTier tier) : tier_(tier) { current_ = this; }
-  ~ReadTierLimit() { current_ = nullptr; }
+  explicit ReadTierLimit(ReadTier tier) : outer_(current_), tier_(includes(tier) ? tier : current_->tier_) {
+    current_ = this;
+  }
+  ~ReadTierLimit() { current_ = outer_; }
   ReadTierLimit(const ReadTierLimit&) = delete;
   ReadTierLimit& operator=(const ReadTierLimit&) = delete;
 
@@ -36,6 +38,7 @@ class ReadTierLimit {
 
  private:
   static inline thread_local ReadTierLimit* current_ = nullptr;
+  ReadTierLimit* const outer_;
   const ReadTier tier_;
   bool was_exceeded_ = false;
 };

@@ -70,6 +70,22 @@ TEST_F(StoreRead, AdjacentBlocksNeedOneDiskRead) {
   EXPECT_EQ(disk_reads_, 4) << "the header, the filter, the index and the data must take one disk read each";
 }
 
+TEST_F(StoreRead, AfterCompactionTheRecordsOfAPageAreInOneBlock) {
+  const Bytes record(160);
+  for (uint32_t row = 0; row < 20 * 50; ++row) {
+    const Put put{Key::rel_block(test_rel(1), row / 50), ValueKind::kRecord, row % 50 == 0, record};
+    ASSERT_TRUE(root_->writer().write(Lsn(110 + row), {&put, 1}));
+  }
+  flush(*root_, 2000);
+  root_->set_interpreter(&interpreter_);
+  ASSERT_TRUE(root_->compactor().run_job({Lsn::max()}).value());
+  for (uint32_t blkno = 0; blkno < 20; blkno += 3) {
+    disk_reads_ = 0;
+    EXPECT_EQ(root_->reader().get_versions(Key::rel_block(test_rel(1), blkno), Lsn(2000))->size(), 50u);
+    EXPECT_TRUE(blkno == 0 || disk_reads_ == 1) << blkno;
+  }
+}
+
 TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
   auto blocks = write_pages();
   for (BlockQuery& block : blocks) block.is_sequential_scan = true;

@@ -4,6 +4,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/version_filter.h"
+#include "pageserver/layer/read_tier.h"
 
 namespace helium::layer {
 
@@ -185,6 +186,8 @@ Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
   const LayerRange range{
       LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
   LayerOutput output(*state_.layer_context(), range, kFastCompression, UINT64_MAX, stopping_);
+  // All tenants share the flush threads. A page whose base is only in the object store gets its image from a later job.
+  const ReadTierLimit limit(ReadTier::kDisk);
   const Retention retain_all;
   VersionFilter filter({retain_all, compactor_.interpreter(), options_.limits.max_chain_records, range.last_lsn()},
                        output);

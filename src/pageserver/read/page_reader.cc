@@ -18,7 +18,7 @@ using layer::SharedBytes;
 using layer::ValueKind;
 using layer::Version;
 
-constexpr size_t kScanRequestBlocks = 32, kScanForkBlocks = 4096;
+constexpr size_t kScanRequestBlocks = 24, kScanForkBlocks = 4096;
 
 SharedBytes zero_page() {
   static const SharedBytes page = SharedBytes::copy_of(Bytes(pg::kBlockSize));

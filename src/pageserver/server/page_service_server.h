@@ -33,6 +33,7 @@
 #include "pageserver/server/output_queue.h"
 #include "pageserver/tenant/tenants.h"
 #include "common/wire/page_service.h"
+#include "pageserver/layer/compaction/machine_size.h"
 
 namespace helium::pageserver {
 
@@ -80,7 +81,7 @@ class PageServiceServer {
   const std::shared_ptr<Metrics> metrics_;
   const Clock::duration timeout_;
   // The most read requests of one tenant that run at once. It is at least 4, because reads also wait for the disk.
-  const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());
+  const size_t reads_per_tenant_ = std::max(4u, layer::own_machine_size().cores);
   TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8},
       remote_list_pool_{8, 2};
   // The number of connections in try_serve_inline(), indexed by one byte of the tenant id.

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "pageserver/layer/compaction/version_filter.h"
+#include "pageserver/layer/files/layer_prefetch.h"
 
 namespace helium::layer {
 
@@ -142,6 +143,7 @@ Status CompactionJob::write_merged(const StackPart& part) {
 }
 
 Result<std::vector<MergeInput>> CompactionJob::open(std::span<const LayoutEntry> entries) {
+  prefetch_entries(context_.map, entries, KeyRange::all());
   std::vector<MergeInput> inputs;
   for (const LayoutEntry& entry : entries) {
     inputs.push_back({LayerCursor(context_.map.file_of(entry), Caching::kBypass), entry.covers, ++input_count_});
@@ -181,6 +183,7 @@ Status CompactionJob::write_image(const KeyPartition& partition) {
   const uint64_t max_weight = split_weight(blocks * kPageBytes);
   output_.begin(bounds());
   if (blocks == 0 && partition.keys.start.is_block()) return output_.end();
+  prefetch_entries(context_.map, entries_for(partition.stack, index_.compacted_lsn()), partition.keys);
   Status added;
   std::optional<Key> remainder_start;
   HELIUM_TRY(

@@ -16,6 +16,7 @@
 #include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/base/threads/mutex.h"
+#include "pageserver/layer/compaction/machine_size.h"
 
 namespace helium::layer {
 
@@ -71,7 +72,7 @@ class BackgroundTask {
 
 struct Scheduler {
   TaskPool flushes{"layer flush", 2};
-  TaskPool jobs{"layer compaction", std::max(2u, std::thread::hardware_concurrency() / 4)};
+  TaskPool jobs{"layer compaction", own_machine_size().job_threads()};
   TaskPool uploads{"layer upload", 4};
 
   static const std::shared_ptr<Scheduler>& process_wide();

@@ -1,4 +1,5 @@
 #include "pageserver/layer/compaction/version_filter.h"
+#include "pageserver/layer/read_tier.h"
 
 namespace helium::layer {
 
@@ -26,7 +27,7 @@ Status VersionFilter::flush_buffer(bool ends_key) {
       buffered_ = {{Version{buffered_.back().first.lsn, ValueKind::kImage, true, SharedBytes::copy_of(*page)}, 0}};
       chain_length_ = 0;
       ++images_;
-    } else if (page.error().code == ErrorCode::kUnavailable) {
+    } else if (page.error().code == ErrorCode::kUnavailable && ReadTierLimit::includes(ReadTier::kObjectStore)) {
       // The object store is unavailable. Stop creating page images, because each further attempt would wait for it too.
       options_.interpreter = nullptr;
     }

@@ -8,14 +8,12 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/read_tier.h"
-#include "common/base/threads/for_each.h"
 
 namespace helium::layer {
 
 namespace {
 
-constexpr size_t kExtentsPerRange = 8, kRangesAhead = 8;
-constexpr int kReadsAheadMax = 3;  // This bounds their memory, and leaves connections for other reads.
+constexpr size_t kExtentsPerRequest = 8, kExtentsAheadMax = 128;
 constexpr int64_t kUnusedLayerSeconds = 24 * 3600;
 
 // Returns the most that one tenant may use if all together get `total`. What a small tenant does not use goes to the
@@ -79,11 +77,17 @@ LayerBytes::LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::s
       used_at_(std::time(nullptr)),
       is_complete_(is_complete) {
   if (is_complete) layer_context_->budget->used_bytes_ += local_bytes_ = size;
+  handle_->mutex.assume_held();  // No other thread has the handle yet.
+  handle_->layer = this;
   const MutexLock lock(layer_context_->budget->mutex_);
   layer_context_->budget->layers_.insert(this);
 }
 
 LayerBytes::~LayerBytes() {
+  {
+    const MutexLock lock(handle_->mutex);
+    handle_->layer = nullptr;
+  }
   {
     const MutexLock lock(layer_context_->budget->mutex_);
     layer_context_->budget->layers_.erase(this);
@@ -130,6 +134,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
 
   link_from_store();
   const Extents extents = extents_of(offset, size);
+  if (!is_local()) read_ahead_if_sequential(extents);
   MutexLock lock(mutex_);
   if (is_being_fetched(extents)) HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
   fetched_.wait(lock, [&]() REQUIRES(mutex_) {
@@ -164,7 +169,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   return fetched;
 }
 
-Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size, Need need) const {
+Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
   // While the object store is unresponsive, only one thread at a time waits for it. The others fail at once and stay
   // free for local reads.
@@ -174,7 +179,7 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size, Need need) const {
     return fail(ErrorCode::kUnavailable, "object store " + layer_context_->store->describe() + " is not responding");
   Bytes bytes(size);
   Status status = layer_context_->store->get_range(layer_context_->key_prefix + name_, offset, bytes);
-  if (need == Need::kNow) budget.store_is_unavailable_ = !status && status.error().code == ErrorCode::kUnavailable;
+  budget.store_is_unavailable_ = !status && status.error().code == ErrorCode::kUnavailable;
   if (!status) {
     const ErrorCode code = status.error().code;
     if (code == ErrorCode::kNotFound)
@@ -192,22 +197,82 @@ bool LayerBytes::is_being_fetched(Extents extents) const {
   return found != fetches_in_progress_.end() && *found < extents.end;
 }
 
-// Appends the ranges that a sequential reader needs after ranges[0]. The extents just before it show how long that
-// reader has run.
-void LayerBytes::add_read_ahead(std::vector<Extents>& ranges) const {
-  constexpr size_t kWindowMax = kExtentsPerRange * kRangesAhead;
-  const Extents needed = ranges[0];
-  size_t run = 0;
-  while (!has_extent_.empty() && run < std::min(needed.end - 1, kWindowMax) && has_extent_[needed.end - 2 - run]) ++run;
-  if (run < 2) return;
-  const size_t window = std::min<uint64_t>(
-      {run * run * 2, kWindowMax, layer_context_->budget->limit_bytes_ / 16 / layer_context_->extent_bytes});
-  for (size_t i = needed.end;
-       i < std::min(needed.end + window, has_extent_.size()) && !has_extent_[i] && !fetches_in_progress_.contains(i);
-       ++i) {
-    if ((i - needed.end) % kExtentsPerRange == 0) ranges.push_back({i, i});
-    ++ranges.back().end;
+// The window grows with the length of the run. It ends at a multiple of kExtentsPerRequest, so that requests are large.
+void LayerBytes::read_ahead_if_sequential(Extents extents) {
+  MutexLock lock(mutex_);
+  const auto found = std::ranges::find_if(runs_, [&](Extents run) {
+    return run.first <= extents.first && extents.first <= run.end && run.end <= extents.end + 1;
+  });
+  const bool is_new = found == runs_.end();
+  const auto place = is_new ? found - 1 : found;
+  std::rotate(runs_.begin(), place, place + 1);
+  if (is_new) runs_[0] = extents;
+  if (extents.end <= runs_[0].end) return;
+  runs_[0].end = extents.end;
+  const size_t length = extents.end - 1 - runs_[0].first;
+  lock.unlock();
+  if (length < 2) return;
+  const size_t end =
+      (extents.end + std::min(4 * length * length, kExtentsAheadMax)) / kExtentsPerRequest * kExtentsPerRequest;
+  prefetch(extents.first * layer_context_->extent_bytes, (end - extents.first) * layer_context_->extent_bytes,
+           PrefetchThreads::kScan);
+}
+
+bool LayerBytes::prefetch(uint64_t offset, uint64_t size, PrefetchThreads::Limits limits) {
+  const LayerContext& context = *layer_context_;
+  if (is_local() || !context.store || offset >= size_) return false;
+  const Extents wanted = extents_of(offset, std::min(size, size_ - offset));
+  // With a small disk budget, more than this would be evicted before it is read.
+  const uint64_t end =
+      std::min<uint64_t>(wanted.end, wanted.first + context.budget->limit_bytes_ / 16 / context.extent_bytes);
+  bool is_missing = false;
+  MutexLock lock(mutex_);
+  for (size_t i = wanted.first; i < wanted.end; ++i) is_missing |= !has_extent(i);
+  for (size_t first = wanted.first; first < end && !context.budget->store_is_unavailable_;) {
+    Extents range{first, first};
+    while (range.end < std::min<uint64_t>(end, first + kExtentsPerRequest) && !has_extent(range.end) &&
+           !fetches_in_progress_.contains(range.end))
+      fetches_in_progress_.insert(range.end++);
+    first = std::max(range.end, first + 1);
+    if (range.end == range.first) continue;
+    lock.unlock();
+    if (!start_prefetch(range, limits)) {
+      finish_fetch(range, nullptr);
+      return true;
+    }
+    lock.lock();
   }
+  return is_missing;
+}
+
+// The download must not own the LayerContext, because its thread would then destroy the DiskBudget that joins it.
+bool LayerBytes::start_prefetch(Extents extents, PrefetchThreads::Limits limits) {
+  const LayerContext& context = *layer_context_;
+  const uint64_t begin = extents.first * context.extent_bytes,
+                 size = std::min(extents.end * context.extent_bytes, size_) - begin;
+  const auto download = [extents, begin, size, handle = handle_, evict_calls = evict_calls_.load(),
+                         store = context.store, key = context.key_prefix + name_, budget = context.budget.get()] {
+    Bytes bytes(size);
+    const bool is_fetched = store->get_range(key, begin, bytes).has_value();
+    if (is_fetched) budget->fetched_bytes_ += size;
+    const MutexLock lock(handle->mutex);
+    if (LayerBytes* layer = handle->layer)
+      layer->finish_fetch(extents, is_fetched && layer->evict_calls_ == evict_calls ? &bytes : nullptr);
+  };
+  if (context.is_single_threaded) download();
+  return context.is_single_threaded || context.budget->prefetch_threads_.try_start(context.tenant, limits, download);
+}
+
+void LayerBytes::finish_fetch(Extents extents, const Bytes* bytes) {
+  {
+    const MutexLock lock(mutex_);
+    if (bytes != nullptr && !is_complete_ && !save_extents_locked(extents, *bytes)) remove_local_copy_locked();
+    for (size_t i = extents.first; i < extents.end; ++i) fetches_in_progress_.erase(fetches_in_progress_.find(i));
+    fetched_.notify_all();
+  }
+  if (bytes == nullptr) return;
+  rename_if_complete();
+  layer_context_->budget->enforce();
 }
 
 // Downloads the extents that contain the byte range from the object store and tries to save them on the local disk.
@@ -215,27 +280,12 @@ void LayerBytes::add_read_ahead(std::vector<Extents>& ranges) const {
 Result<Bytes> LayerBytes::fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) {
   HELIUM_TRY(ReadTierLimit::check_allowed(ReadTier::kObjectStore));
   const LayerContext& context = *layer_context_;
-  DiskBudget& budget = *context.budget;
-  std::vector<Extents> ranges{extents_of(offset, size)};
-  if (size > 0 && !budget.store_is_unavailable_ && budget.reads_ahead_ < kReadsAheadMax) add_read_ahead(ranges);
-  budget.reads_ahead_ += ranges.size() > 1;
-  for (size_t i = ranges.front().first; i < ranges.back().end; ++i) fetches_in_progress_.insert(i);
+  const Extents extents = extents_of(offset, size);
+  for (size_t i = extents.first; i < extents.end; ++i) fetches_in_progress_.insert(i);
   lock.unlock();
-  Result<Bytes> needed;
-  (void)for_each_concurrently(ranges.size(), context.is_single_threaded ? 1 : ranges.size(), [&](size_t number) {
-    const Extents range = ranges[number];
-    const uint64_t begin = range.first * context.extent_bytes;
-    Result<Bytes> bytes = fetch(begin, std::min(range.end * context.extent_bytes, size_) - begin,
-                                number == 0 ? Need::kNow : Need::kAhead);
-    const MutexLock own_lock(mutex_);
-    if (bytes && !is_complete_ && !save_extents_locked(range, *bytes)) remove_local_copy_locked();
-    for (size_t i = range.first; i < range.end; ++i) fetches_in_progress_.erase(fetches_in_progress_.find(i));
-    fetched_.notify_all();
-    if (number == 0) needed = std::move(bytes);
-    return Status();  // A later read repeats a range that has failed.
-  });
-  budget.reads_ahead_ -= ranges.size() > 1;
-  budget.enforce();
+  const uint64_t begin = extents.first * context.extent_bytes;
+  Result<Bytes> needed = fetch(begin, std::min(extents.end * context.extent_bytes, size_) - begin);
+  finish_fetch(extents, needed ? &*needed : nullptr);
   if (!needed) return needed;
   const ByteView requested = ByteView(*needed).subspan(offset % context.extent_bytes, size);
   return Bytes(requested.begin(), requested.end());
@@ -257,13 +307,24 @@ Status LayerBytes::save_extents_locked(Extents extents, ByteView bytes) {
     local_bytes_ += added;
     layer_context_->budget->used_bytes_ += added;
   }
-  if (local_bytes_ < size_) return {};
-  file->sync();
-  HELIUM_TRY(disk.rename(part_path(), path()));
+  return {};
+}
+
+// The sync can take long, so readers continue with the partial file meanwhile.
+void LayerBytes::rename_if_complete() {
+  MutexLock lock(mutex_);
+  if (is_complete_ || !is_local()) return;
+  const uint64_t local_copy_id = local_copy_id_;
+  const auto file = layer_context_->disk->open_file(part_path(), Disk::Access::kReadWrite);
+  if (!file) return;
+  lock.unlock();
+  (*file)->sync();
+  lock.lock();
+  if (local_copy_id != local_copy_id_) return;
+  if (!layer_context_->disk->rename(part_path(), path())) return remove_local_copy_locked();
   has_extent_.clear();
   local_copy_id_ = BlockCache::new_file_id();
   is_complete_ = is_uploaded_ = true;
-  return {};
 }
 
 std::vector<bool> LayerBytes::local_extents() {
@@ -301,6 +362,7 @@ void LayerBytes::remove_local_copy_locked() {
 }
 
 uint64_t LayerBytes::evict() {
+  ++evict_calls_;
   const MutexLock lock(mutex_);
   const uint64_t bytes = local_bytes_;
   if (bytes == 0 || (is_complete_ && !is_uploaded_)) return 0;
@@ -321,9 +383,11 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
   const uint64_t piece = 16 * layer_context_->extent_bytes;
   for (uint64_t offset = 0; offset < size_ && local_bytes_ < size_; offset += piece) {
     if (canceled) return fail(ErrorCode::kCanceled, "layer download was canceled because the timeline is stopping");
+    prefetch(offset, kExtentsAheadMax * layer_context_->extent_bytes, PrefetchThreads::kScan);
     // Accept the downloaded bytes unchecked. The reads that use them later validate them.
     HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));
   }
+  rename_if_complete();
   return {};
 }
 

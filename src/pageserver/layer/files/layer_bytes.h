@@ -5,9 +5,9 @@
 //   remote   the local disk has nothing
 //
 // Data is evicted from the disk only if it is known to be in the object store. Partial files are not reused after a
-// restart. A read succeeds even if the disk has no space for the fetched extent. A read that continues after downloaded
-// extents also fetches those that follow, with several requests at once. All functions are safe from any thread. A
-// thread that needs an extent that is being fetched waits for it. Other threads continue.
+// restart. A read succeeds even if the disk has no space for the fetched extent. Reads that move from one extent to the
+// next make it prefetch those that follow. All functions are safe from any thread. A thread that needs an extent that
+// is being fetched waits for it. Other threads continue.
 
 #pragma once
 
@@ -21,6 +21,8 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/disk.h"
 #include "common/object_store/object_store.h"
+#include <array>
+#include "pageserver/layer/files/prefetch_threads.h"
 
 namespace helium::layer {
 
@@ -53,11 +55,11 @@ class DiskBudget {
 
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0}, secondary_bytes_{0};
-  std::atomic<int> reads_ahead_{0};                // the number of threads that are reading ahead
   std::atomic<bool> store_is_unavailable_{false};  // the last fetch found the object store unavailable
   Mutex probe_mutex_;                              // Serializes fetches while the object store is unavailable.
   Mutex mutex_;                                    // lock it before the mutex of a layer
   std::set<LayerBytes*> layers_ GUARDED_BY(mutex_);
+  PrefetchThreads prefetch_threads_;  // It comes last, because its threads use the other members.
 };
 
 // The context that all layers of one timeline share.
@@ -94,6 +96,11 @@ class LayerBytes {
   // are fetched from the object store. If the fetched bytes are valid, the local copy is removed.
   // Errors: those of `decode`, the disk and the object store, and kCorrupt if the file exists nowhere.
   Result<Bytes> read(uint64_t offset, size_t size, const Decode& decode);
+  // Starts to download the missing extents of a byte range, as far as the limits allow, and does not wait for them.
+  // Returns true if any extent is not local yet. Errors are ignored, because read() fetches whatever is missing.
+  bool prefetch(uint64_t offset, uint64_t size, PrefetchThreads::Limits limits);
+  bool is_local() const { return local_bytes_ == size_; }
+
   // Uploads the whole local file to the object store. Errors: kCorrupt if the local file cannot be read, and kCanceled.
   Status upload(const std::atomic<bool>& canceled) const;
   // Gives another timeline this file under `name`: as a hard link if the whole file is on the local disk, and as a copy
@@ -124,9 +131,14 @@ class LayerBytes {
   std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
   bool is_being_fetched(Extents extents) const REQUIRES(mutex_);
-  void add_read_ahead(std::vector<Extents>& ranges) const REQUIRES(mutex_);
-  enum class Need { kNow, kAhead };
-  Result<Bytes> fetch(uint64_t offset, size_t size, Need need = Need::kNow) const;
+  bool has_extent(size_t number) const REQUIRES(mutex_) {
+    return is_complete_ || (!has_extent_.empty() && has_extent_[number]);
+  }
+  void read_ahead_if_sequential(Extents extents);
+  bool start_prefetch(Extents extents, PrefetchThreads::Limits limits);
+  void finish_fetch(Extents extents, const Bytes* bytes);  // `bytes` is null if there is nothing to save.
+  void rename_if_complete();
+  Result<Bytes> fetch(uint64_t offset, size_t size) const;
   // Clang's thread-safety analysis is off because it cannot follow a lock that is passed by reference.
   Result<Bytes> fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_)
   NO_THREAD_SAFETY_ANALYSIS;
@@ -148,6 +160,16 @@ class LayerBytes {
   std::vector<bool> has_extent_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
   // The numbers of the extents that are being downloaded.
   std::multiset<size_t> fetches_in_progress_ GUARDED_BY(mutex_);
+  // The latest runs of consecutive extents that were read, newest first.
+  std::array<Extents, 4> runs_ GUARDED_BY(mutex_){};
+
+  // Prefetches find this object through a handle, so that the destructor need not wait for the object store.
+  struct Handle {
+    Mutex mutex;
+    LayerBytes* layer GUARDED_BY(mutex) = nullptr;
+  };
+  const std::shared_ptr<Handle> handle_ = std::make_shared<Handle>();
+  std::atomic<uint64_t> evict_calls_{0};  // A prefetch that began before an eviction is discarded.
 };
 
 }  // namespace helium::layer

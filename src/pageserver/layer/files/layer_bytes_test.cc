@@ -22,6 +22,8 @@ class RemoteLayers : public ::testing::Test {
   void SetUp() override {
     for (size_t i = 0; i < kSize; ++i) content_.push_back(static_cast<std::byte>(i % 251));
     store_->before = [this](MemoryStore::Operation operation, std::string_view) -> Status {
+      own_gets_ += operation == MemoryStore::Operation::kGet && std::this_thread::get_id() == test_thread_;
+      if (operation == MemoryStore::Operation::kGet) is_stalled_.wait(true);
       if (operation == MemoryStore::Operation::kGet && ++gets_ % failure_period_ == 0)
         return fail(ErrorCode::kIo, "injected");
       return {};
@@ -41,11 +43,13 @@ class RemoteLayers : public ::testing::Test {
     return bytes.has_value();
   }
 
+  const std::thread::id test_thread_ = std::this_thread::get_id();
+  std::atomic<int> gets_{0}, own_gets_{0}, failure_period_{INT32_MAX};
+  std::atomic<bool> is_stalled_{false};
   const TemporaryDir dir_;
   const std::shared_ptr<MemoryStore> store_ = std::make_shared<MemoryStore>();
-  const std::shared_ptr<DiskBudget> budget_ = std::make_shared<DiskBudget>(10 * kSize);
+  std::shared_ptr<DiskBudget> budget_ = std::make_shared<DiskBudget>(10 * kSize);
   Bytes content_;
-  std::atomic<int> gets_{0}, failure_period_{INT32_MAX};
   std::list<LayerBytes> layers_;
 };
 
@@ -53,13 +57,10 @@ TEST_F(RemoteLayers, OnlyASequentialReaderReadsAhead) {
   LayerBytes &scanned = add("a", false), &probed = add("a", false);
   for (const size_t extent : {0, 299, 17, 150, 151, 40}) ASSERT_TRUE(read(probed, extent * kExtent));
   EXPECT_EQ(budget_->fetched_bytes(), 6 * kExtent);
-  int round_trips = 0;
-  for (size_t offset = 0; offset < kSize; offset += 300) {
-    const int before = gets_;
-    ASSERT_TRUE(read(scanned, offset));
-    round_trips += gets_ != before;
-  }
-  EXPECT_LE(round_trips, 8);
+  own_gets_ = 0;
+  for (size_t offset = 0; offset < kSize; offset += 300) ASSERT_TRUE(read(scanned, offset));
+  EXPECT_LE(own_gets_, 8);
+  EXPECT_LE(gets_, 6 + 8 + 300 / 8 + 8);
   EXPECT_LE(budget_->fetched_bytes(), kSize + (6 + 8) * kExtent);
 }
 
@@ -89,6 +90,19 @@ TEST_F(RemoteLayers, ASmallTenantLosesItsLayersOnlyOnAFullDisk) {
   for (int i = 0; i < 20; ++i) add("large", true);
   budget_->evict_bytes(9 * kSize);
   EXPECT_EQ(small.local_bytes(), 0u);
+}
+
+TEST_F(RemoteLayers, StalledPrefetchesAreBoundedAndBlockNeitherADestructorNorAnotherTenant) {
+  is_stalled_ = true;
+  for (const char* tenant : {"a", "a", "b", "c"})
+    EXPECT_TRUE(add(tenant, false).prefetch(0, kSize, PrefetchThreads::kScan));
+  add("a", false).prefetch(0, 1, PrefetchThreads::kLookup);
+  layers_.clear();
+  is_stalled_ = false;
+  is_stalled_.notify_all();
+  budget_.reset();
+  EXPECT_EQ(gets_, 16 + 16 + 1);
+  EXPECT_TRUE(std::filesystem::is_empty(dir_.path()));
 }
 
 }  // namespace

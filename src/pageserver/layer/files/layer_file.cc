@@ -7,6 +7,7 @@
 #include "pageserver/layer/compaction/background.h"
 #include "pageserver/layer/format/key_filter.h"
 #include "pageserver/layer/files/layer_reader.h"
+#include "pageserver/layer/read_tier.h"
 
 namespace helium::layer {
 
@@ -38,13 +39,25 @@ std::string LayerFile::error_context(const char* part, uint64_t offset) const {
 
 template <typename Decode>
 Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
-                                               const Decode& decode, CachePriority use) const {
-  if (auto block = cache_->find(file_id_, offset, use)) return block;
+                                               const Decode& decode, BlockCache::Part part_of_cache,
+                                               CachePriority use) const {
+  if (auto block = cache_->find(file_id_, offset, use, part_of_cache)) return block;
   Result<Bytes> bytes = bytes_.read(offset, size, decode);
   if (!bytes) return fail(std::move(bytes).error().context(error_context(part, offset)));
   auto block = std::make_shared<const Bytes>(std::move(*bytes));
-  if (caching == Caching::kInsert) cache_->insert(file_id_, offset, block, use);
+  if (caching == Caching::kInsert) cache_->insert(file_id_, offset, block, use, part_of_cache);
   return block;
+}
+
+// The header says where the index begins, but waiting for it would cost a round trip. The index has 38 bytes for each
+// block of 4 to 8 kB, and the filter 10 bits for each key. If the estimate is too low, a read fetches the rest.
+void LayerFile::prefetch_index() const {
+  const bool has_header = header_loaded_.load(std::memory_order_acquire);
+  const uint64_t estimate = desc_.weight / (range().is_image() ? 192 : 48) + 2 * kIndexPageSize + kFilterPageSize;
+  const uint64_t begin =
+      has_header ? (*loaded_header())->index_offset : desc_.file_size - std::min(estimate, desc_.file_size);
+  bytes_.prefetch(begin, desc_.file_size - begin, PrefetchThreads::kLookup);
+  if (!has_header) bytes_.prefetch(0, kLayerHeaderSize, PrefetchThreads::kLookup);
 }
 
 Result<LayerHeader> LayerFile::header() const {
@@ -54,13 +67,17 @@ Result<LayerHeader> LayerFile::header() const {
 
 Result<const LayerHeader*> LayerFile::loaded_header() const {
   if (header_loaded_.load(std::memory_order_acquire)) return &header_;
+  if (ReadTierLimit::includes(ReadTier::kObjectStore)) prefetch_index();
   // The header is read without the lock, so that a thread with a ReadTierLimit never waits for another thread's fetch.
   LayerHeader header;
-  HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kBypass, [&](Bytes& bytes) -> Status {
-    HELIUM_ASSIGN(header, decode_layer_header(bytes));
-    if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
-    return fail(ErrorCode::kCorrupt, "range or size does not match the timeline index");
-  }));
+  HELIUM_TRY(load_part(
+      "header", 0, kLayerHeaderSize, Caching::kBypass,
+      [&](Bytes& bytes) -> Status {
+        HELIUM_ASSIGN(header, decode_layer_header(bytes));
+        if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
+        return fail(ErrorCode::kCorrupt, "range or size does not match the timeline index");
+      },
+      BlockCache::kIndex));
   const MutexLock lock(mutex_);
   if (!header_loaded_.load(std::memory_order_relaxed)) header_ = header;
   header_loaded_.store(true, std::memory_order_release);
@@ -68,13 +85,15 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
 }
 
 Result<BlockCache::Block> LayerFile::index_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize,
-                   Caching::kInsert, [&](Bytes& page) { return IndexPage::validate(page, page_no); });
+  return load_part(
+      "index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kInsert,
+      [&](Bytes& page) { return IndexPage::validate(page, page_no); }, BlockCache::kIndex);
 }
 
 Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint32_t page_no) const {
-  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize,
-                   Caching::kInsert, [&](Bytes& page) { return validate_filter_page(page, page_no); });
+  return load_part(
+      "key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kInsert,
+      [&](Bytes& page) { return validate_filter_page(page, page_no); }, BlockCache::kIndex);
 }
 
 Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
@@ -84,7 +103,7 @@ Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const
     HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
     return {};
   };
-  return load_part("data block", ref.offset, ref.size, caching, decode,
+  return load_part("data block", ref.offset, ref.size, caching, decode, BlockCache::kData,
                    is_in_background_mode() ? CachePriority::kLowPriority : CachePriority::kNormal);
 }
 

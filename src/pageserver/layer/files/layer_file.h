@@ -46,6 +46,8 @@ class LayerFile {
   // Returns the approximate file offset of the key's versions. Reads only the index.
   Result<uint64_t> offset_of(const Key& key) const;
 
+  // Starts to download the header, the index and the key filter, if they are only in the object store.
+  void prefetch_index() const;
   // Returns the header, which is read and validated on first use.
   Result<LayerHeader> header() const;
 
@@ -74,7 +76,8 @@ class LayerFile {
   // Returns a part of the file from the cache, or reads it and validates it with `decode`.
   template <typename Decode>
   Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching,
-                                      const Decode& decode, CachePriority use = CachePriority::kNormal) const;
+                                      const Decode& decode, BlockCache::Part part_of_cache,
+                                      CachePriority use = CachePriority::kNormal) const;
   static bool is_in_data_section(const LayerHeader& header, const BlockRef& ref);
   static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 

@@ -59,6 +59,15 @@ Status LayerReader::choose_blocks(std::span<const Position> positions) {
   return {};
 }
 
+Result<bool> LayerReader::prefetch(std::span<const Position> positions) {
+  blocks_.clear();
+  HELIUM_TRY(choose_blocks(positions));
+  bool is_missing = false;
+  for (const PinnedBlock& block : blocks_)
+    if (!block.bytes) is_missing |= file_.bytes_.prefetch(block.ref.offset, block.ref.size, PrefetchThreads::kLookup);
+  return is_missing;
+}
+
 Status LayerReader::read_ahead(std::span<const Position> positions) {
   blocks_.clear();
   Status status = choose_blocks(positions);
@@ -111,8 +120,12 @@ Result<bool> LayerReader::collect(const VersionQuery& query, std::vector<Version
     for (size_t i = entries.upper_bound(newest); i-- > 0;) {
       const EntryView entry = entries.entry(i);
       if (entry.position.key != query.key || entry.position.lsn <= query.after) return false;
-      HELIUM_ASSIGN(SharedBytes value, file_.value_of(*header, block, entry));
-      found.push_back({entry.position.lsn, entry.kind, entry.will_init, std::move(value)});
+      // A page that was loaded row by row has dozens of records, and this is the innermost loop of its read.
+      if (found.size() == 4) found.reserve(found.size() + std::min<size_t>(i + 1, 128));
+      found.emplace_back(entry.position.lsn, entry.kind, entry.will_init, SharedBytes(block, entry.value));
+      if (entry.reference) {
+        HELIUM_ASSIGN(found.back().bytes, file_.value_of(*header, block, entry));
+      }
       if (query.ends_at(found.back())) return true;
     }
     HELIUM_ASSIGN(const bool moved, file_.move_to_previous_block(*header, place));

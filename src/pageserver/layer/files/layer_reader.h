@@ -24,6 +24,8 @@ class LayerReader {
   // Prefetches the data blocks that contain the given (key, LSN) pairs, combining nearby blocks into one read. Returns
   // only retryable errors (see is_retryable()). Damage is reported later, by the read that needs the block.
   Status read_ahead(std::span<const Position> positions);
+  // Starts to download those of these data blocks that are only in the object store. Returns true if there are any.
+  Result<bool> prefetch(std::span<const Position> positions);
   // Appends the versions that match the query to `found`, newest first. Returns true if the query needs no older
   // versions (VersionQuery::ends_at()), so that older layers need not be searched.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found);

@@ -33,7 +33,9 @@ Result<std::unique_ptr<LayerWriter>> LayerWriter::create(std::shared_ptr<Disk> d
 Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id) {
   CHECK(header_.range.may_hold(position.key, position.lsn));
   CHECK(header_.entry_count == 0 || last_ < position);
-  if (!block_.empty() && block_.raw_size() + value.size() > compression_.block_bytes) HELIUM_TRY(close_block());
+  const bool is_full = block_.raw_size() + value.size() > compression_.block_bytes ||
+                       (block_.raw_size() >= compression_.key_boundary_bytes && position.key != last_.key);
+  if (!block_.empty() && is_full) HELIUM_TRY(close_block());
 
   if (header_.entry_count == 0 || position.key != last_.key) {
     key_hashes_.push_back(position.key.hash());

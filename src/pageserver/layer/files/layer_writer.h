@@ -27,12 +27,13 @@ inline constexpr size_t kSharedValueSizeMin = 64;
 
 struct CompressionOptions {
   BlockCodec codec;
-  size_t block_bytes;  // a block is closed at this uncompressed size
+  size_t block_bytes;                    // a block is closed at this uncompressed size
+  size_t key_boundary_bytes = SIZE_MAX;  // from this size on, it is closed before the next key
 };
 // Fast, light compression for layers that compaction will soon rewrite.
 inline constexpr CompressionOptions kFastCompression{BlockCodec::kLz4, 32 << 10};
-// Uses small blocks, so that a read decompresses only one page, or the records of a few pages.
-inline constexpr CompressionOptions kHighCompression{BlockCodec::kZstd, 12 << 10};
+// Uses small blocks that end between keys, so that a read decompresses only one page, or the records of a few pages.
+inline constexpr CompressionOptions kHighCompression{BlockCodec::kZstd, 16 << 10, 4 << 10};
 
 class LayerWriter {
  public:

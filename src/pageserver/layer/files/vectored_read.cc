@@ -3,6 +3,8 @@
 #include "pageserver/layer/compaction/history.h"
 #include "pageserver/layer/files/layer_reader.h"
 #include "pageserver/layer/store_reader.h"
+#include "pageserver/layer/files/layer_prefetch.h"
+#include "pageserver/layer/read_tier.h"
 
 namespace helium::layer {
 namespace {
@@ -38,6 +40,7 @@ Status VectoredRead::search(const StoreSnapshot& snapshot, Lsn at) {
     for (const auto& layer : snapshot.frozen) search(*layer);
   }
   if (!needs_versions_at(std::min(at, index.disk_consistent_lsn))) return {};
+  if (caching_ == Caching::kBypass) prefetch_for_scan(*snapshot.map, keys_, at);
   HELIUM_TRY(search(*snapshot.map, index.layout.level0, keys_));
   for (std::span<KeyRead> remaining = keys_; !remaining.empty();) {
     const KeyPartition& partition = index.layout.partitions[index.layout.partition_of(remaining.front().key)];
@@ -96,6 +99,7 @@ Status VectoredRead::search(const LayerMap& map, const std::vector<LayoutEntry>&
 
 Status VectoredRead::search(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys) {
   const Lsn at = std::min(at_, entry.covers.last_lsn());
+  if (ReadTierLimit::includes(ReadTier::kObjectStore)) HELIUM_TRY(prefetch_for_lookup(map, entry, keys, at_));
   std::optional<LayerReader> file;
   filter_matches_.clear();
   for (KeyRead& read : keys) {

@@ -185,7 +185,7 @@ Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
 
 Position DataBlock::position(size_t i) const {
   const std::byte* header = raw_.data() + entry_offset(i);
-  return {Key::from_bytes({header, kKeySize}), Lsn(load<uint64_t>(header + kKeySize))};
+  return {load<Key>(header), Lsn(load<uint64_t>(header + kKeySize))};
 }
 
 EntryView DataBlock::entry(size_t i) const {

@@ -1,4 +1,4 @@
-// Data blocks of a layer file. A block holds versions sorted by (key, LSN) and has 8 to 32 kB before compression.
+// Data blocks of a layer file. A block holds versions sorted by (key, LSN) and has 4 to 32 kB before compression.
 // The full specification, with an annotated hex dump, is in docs/formats/layer_file.md.
 //
 // A block on disk is called sealed. It has a 16-byte header followed by the payload:

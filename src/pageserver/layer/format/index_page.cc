@@ -18,9 +18,7 @@ void put_position(std::byte* to, const Position& position) {
   store(to + kKeySize, position.lsn.bytes());
 }
 
-Position get_position(const std::byte* from) {
-  return {Key::from_bytes({from, kKeySize}), Lsn(load<uint64_t>(from + kKeySize))};
-}
+Position get_position(const std::byte* from) { return {load<Key>(from), Lsn(load<uint64_t>(from + kKeySize))}; }
 
 void finish_page(std::byte* page, uint32_t page_no, size_t count, uint8_t level) {
   store(page + 4, page_no);
