@@ -14,6 +14,7 @@ add_sources(helium_vfs preload/read_only.cc
   preload/postgres/trusted_extensions.cc preload/postgres/file_access.cc preload/postgres/catalog_writes.cc preload/postgres/demotion.cc
   preload/postgres/tables/suspensions.cc
   preload/postgres/superuser_sql.cc preload/postgres/roles/former_owners.cc preload/postgres/roles/copy_loader.cc
+  preload/index_prefetch.cc shared/index_order.cc
   shared/arena.cc shared/path_map.cc shared/tablespace_files.cc shared/wal_reserve.cc
   preload/portable_sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc
   APART preload/real.cc preload/hooks.cc preload/extension_hooks.cc preload/wal.cc preload/auxiliary.cc

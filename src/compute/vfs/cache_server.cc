@@ -196,6 +196,7 @@ class CacheServerImpl final : public CacheServer {
     requests_.stop();
   }
 
+  void set_share(uint64_t bytes) override { disk_space_.set_share(bytes); }
   uint32_t evict_all() override { return evictor_.evict(UINT32_MAX, Evictor::Mode::kAny); }
 
   CacheMetrics metrics() const override {
@@ -258,7 +259,8 @@ class CacheServerImpl final : public CacheServer {
   Prewarmer prewarmer_{arena_, files_, inspector_, blocks_, evictor_, disk_space_};
   CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
   EvictionThread eviction_thread_{arena_, blocks_, residues_, evictor_, disk_space_, eviction_options()};
-  RequestServer requests_{arena_, files_, disk_space_, temporary_files_, options_.workers};
+  ScanEviction scans_{arena_, evictor_, options_.scans};
+  RequestServer requests_{arena_, files_, disk_space_, scans_, temporary_files_, options_.workers};
 };
 
 }  // namespace

@@ -42,6 +42,7 @@
 #include "compute/vfs/shared/wal_request.h"
 #include "compute/vfs/shared/wal_reserve.h"
 #include "compute/vfs/cache/wal_channel.h"
+#include "compute/vfs/eviction/scan_eviction.h"
 
 namespace helium::vfs {
 
@@ -60,6 +61,7 @@ struct CacheOptions {
   uint32_t wal_segment_bytes = 16u << 20;
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // Disk space that is reserved for WAL.
   uint64_t budget_bytes = 0;                      // Disk space for blocks. 0 means a quarter of the free space.
+  ScanEviction::Options scans;
   // Limit on all temporary files together. 0 selects the default (temporary_files.h).
   uint64_t temporary_limit_bytes = 0;
   uint64_t disk_reserve_bytes = 0;  // The cache and temporary files leave this much of the disk free.
@@ -144,6 +146,8 @@ class CacheServer {
   // then waits until it is killed.
   virtual void stop() = 0;
 
+  // Limits the cache to its share of the machine's budget for the next 30 seconds. A larger cache shrinks gradually.
+  virtual void set_share(uint64_t bytes) = 0;
   // Evicts every block that can be evicted now, and returns their number.
   virtual uint32_t evict_all() = 0;
   virtual CacheMetrics metrics() const = 0;

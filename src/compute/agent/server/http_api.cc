@@ -462,6 +462,16 @@ void add_routes(http::Server& server, Compute& compute, SuspendController& suspe
     if (!apis->empty()) compute.peers().set_pageserver_apis(std::move(*apis));
     return http::Response{200, "{}"};
   });
+  server.route("PUT", "/v1/cache_share", [&compute](const http::Request& request) {
+    const json body = try_parse_json(request.body);
+    const auto bytes = body.find("bytes");
+    if (bytes == body.end() || !bytes->is_number_unsigned())
+      return http::error_response(
+          {ErrorCode::kInvalid, "the field 'bytes' must be a whole number that is not negative"});
+    if (const auto compute_run = compute.current_run(); compute_run && compute_run->cache() != nullptr)
+      compute_run->cache()->set_share(bytes->get<uint64_t>());
+    return http::Response{200, "{}"};
+  });
   server.route("PUT", "/v1/primary", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> apis = parse_addresses(request.body, "primary_apis");
     if (!apis) return http::error_response(apis.error());

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/file_names.h"
+#include "compute/vfs/shared/index_order.h"
 
 namespace helium::vfs {
 namespace {
@@ -81,10 +82,19 @@ bool BlockFetcher::add_block(Requests& requests, const Arena::KeyedEntry& file, 
 
 void BlockFetcher::add_window(Requests& requests, const Arena::KeyedEntry& file, BlockRange window) {
   bool has_trigger = false;
-  for (uint32_t blkno = window.first; blkno < window.end(); ++blkno)
-    if (add_block(requests, file, blkno, Priority::kPrefetch) && blkno >= window.middle() &&
-        !std::exchange(has_trigger, true))
+  for (uint32_t blkno = window.first; blkno < window.end(); ++blkno) {
+    if (!add_block(requests, file, blkno, Priority::kPrefetch)) continue;
+    requests.back()->is_readahead = true;
+    if (blkno >= window.middle() && !std::exchange(has_trigger, true))
       requests.back()->readahead_triggers.push_back(blkno);
+  }
+}
+
+// These blocks may never be read, so they get only space that nothing else needs.
+void BlockFetcher::add_neighbors(Requests& requests, const Arena::KeyedEntry& file, BlockRange neighbors) {
+  if (neighbors.count == 0 || !disk_space_.is_below_half_of_budget() || max_window_size() < 8 * neighbors.count) return;
+  for (uint32_t blkno = neighbors.first; blkno < neighbors.end(); ++blkno)
+    if (add_block(requests, file, blkno, Priority::kPrefetch)) requests.back()->is_for_neighbors = true;
 }
 
 void BlockFetcher::fetch(const Waiter& waiter, const Arena::KeyedEntry& file, BlockRange read) {
@@ -107,26 +117,33 @@ void BlockFetcher::fetch(const Waiter& waiter, const Arena::KeyedEntry& file, Bl
   }
   waiters_.emplace(id, waiter);
   ReadStreams& streams = streams_of(file);
-  add_window(requests, file,
-             was_requested ? streams.on_prefetch_hit(read.first, max_window_size())
-                           : streams.on_miss(read, max_window_size()));
+  const BlockRange window =
+      was_requested ? streams.on_prefetch_hit(read.first, max_window_size()) : streams.on_miss(read, max_window_size());
+  add_window(requests, file, window);
+  if (!was_requested && requests.size() == 1)
+    add_neighbors(requests, file, streams.neighbors_of(read.first, arena_.size(file.ref) / kBlockSize));
   lock.unlock();
   send(requests);
+  files_.advise_read(file.ref, window);
 }
 
 void BlockFetcher::handle_hints(const Arena::KeyedEntry& file, std::vector<BlockRange> hints) {
   std::ranges::sort(hints, {}, &BlockRange::first);
+  std::vector<BlockRange> windows;
   Requests requests;
   {
     const MutexLock lock(mutex_);
     for (const BlockRange hint : hints)
-      if (hint.count == 0) add_window(requests, file, streams_of(file).on_prefetch_hit(hint.first, max_window_size()));
+      if (hint.count == 0)
+        add_window(requests, file,
+                   windows.emplace_back(streams_of(file).on_prefetch_hit(hint.first, max_window_size())));
     uint32_t allowance = prefetch_allowance();
     for (const BlockRange hint : hints)
       for (uint32_t blkno = hint.first; blkno < hint.end() && allowance > 0; ++blkno)
         allowance -= add_block(requests, file, blkno, Priority::kPrefetch);
   }
   send(requests);
+  for (const BlockRange window : windows) files_.advise_read(file.ref, window);
 }
 
 void BlockFetcher::release_overdue() {
@@ -191,6 +208,9 @@ void BlockFetcher::handle_response(const Request& request, std::span<const Fetch
     for (const Fill& fill : fills) finish_block(request, fill, replies);
   }
   for (const auto& [waiter, error] : replies) mailboxes_.reply(waiter, error);
+  for (const Fill& fill : fills)
+    if (request.is_readahead && fill.slot)
+      scans_.on_fetched(fill.ticket->file, fill.ticket->blkno, fill.ticket->snapshot.word);
 }
 
 void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replies& replies) {
@@ -207,7 +227,9 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
     errors_ += has_failed;
   } else if (*fill.outcome == FillOutcome::kFilled) {
     ++blocks_filled_;
-    if (is_prefetch) unread_.push_back({id, *fill.slot, Clock::now()});
+    if (!is_prefetch && request.tickets.size() == 1 && looks_like_btree_leaf(fill.page.data()))
+      streams_of(ticket.file).on_leaf_fetched();
+    if (is_prefetch && !request.is_for_neighbors) unread_.push_back({id, *fill.slot, Clock::now()});
   } else {
     ++fills_discarded_;
     if (is_unchanged) prefetch_paused_until_ = Clock::now() + kPrefetchPause;

@@ -23,6 +23,7 @@
 #include "compute/vfs/cache/cache_files.h"
 #include "compute/vfs/cache/mailboxes.h"
 #include "compute/vfs/cache/read_streams.h"
+#include "compute/vfs/eviction/scan_eviction.h"
 
 namespace helium::vfs {
 
@@ -30,8 +31,9 @@ class BlockFetcher {
  public:
   static constexpr std::chrono::milliseconds kOverdue{100};
 
-  BlockFetcher(Arena arena, CacheFiles& files, const DiskSpaceManager& disk_space, Mailboxes& mailboxes)
-      : arena_(arena), files_(files), disk_space_(disk_space), mailboxes_(mailboxes) {}
+  BlockFetcher(Arena arena, CacheFiles& files, const DiskSpaceManager& disk_space, ScanEviction& scans,
+               Mailboxes& mailboxes)
+      : arena_(arena), files_(files), disk_space_(disk_space), scans_(scans), mailboxes_(mailboxes) {}
   void start(PageSource* source) { source_ = source; }
   bool is_idle() const { return outstanding_.load() == 0; }
 
@@ -58,6 +60,8 @@ class BlockFetcher {
     std::vector<FillTicket> tickets;
     // The middle block of each readahead window. Reading it requests the next window.
     std::vector<uint32_t> readahead_triggers;
+    bool is_for_neighbors = false;  // No process is about to read its blocks, so they do not count as unread.
+    bool is_readahead = false;      // It has blocks of a readahead window.
 
     bool is_overdue() const { return priority == Priority::kPrefetch && Clock::now() - started >= kOverdue; }
   };
@@ -78,6 +82,7 @@ class BlockFetcher {
   // state.
   bool add_block(Requests& requests, const Arena::KeyedEntry& file, uint32_t blkno, Priority priority) REQUIRES(mutex_);
   void add_window(Requests& requests, const Arena::KeyedEntry& file, BlockRange window) REQUIRES(mutex_);
+  void add_neighbors(Requests& requests, const Arena::KeyedEntry& file, BlockRange neighbors) REQUIRES(mutex_);
   void finish_block(const Request& request, const Fill& fill, Replies& replies) REQUIRES(mutex_);
 
   void send(const Requests& requests);
@@ -87,6 +92,7 @@ class BlockFetcher {
   const Arena arena_;
   CacheFiles& files_;
   const DiskSpaceManager& disk_space_;
+  ScanEviction& scans_;
   Mailboxes& mailboxes_;
   PageSource* source_ = nullptr;
   std::atomic<size_t> outstanding_ = 0;  // Requested blocks that the PageSource has not returned yet.

@@ -113,6 +113,10 @@ Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
                              "read a block from the cache");
 }
 
+void BlocksFile::advise_read(uint32_t first_slot, uint32_t count) const {
+  posix_fadvise(fd_.get(), slot_bytes(first_slot), slot_bytes(count), POSIX_FADV_WILLNEED);
+}
+
 Status BlocksFile::write(uint32_t slot, ByteView page) const {
   return check_full_transfer(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)),
                              "write a block to the cache");

@@ -39,6 +39,7 @@ class BlocksFile {
   uint32_t shrink(uint32_t slots, uint32_t max_holes);
 
   Status read(uint32_t slot, MutableByteView page) const;
+  void advise_read(uint32_t first_slot, uint32_t count) const;  // Makes the kernel start to read these slots.
   Status write(uint32_t slot, ByteView page) const;
   Status write_run(uint32_t first_slot, std::span<const ByteView> pages) const;  // At most IOV_MAX pages.
   // Returns an error if the kernel failed to write back part of the file. Reads may then return outdated bytes.

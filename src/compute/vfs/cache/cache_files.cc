@@ -234,4 +234,15 @@ Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page, Sl
   return one.outcome;
 }
 
+void CacheFiles::advise_read(EntryRef file, BlockRange blocks) const {
+  std::vector<BlockRange> runs;
+  for (uint32_t blkno = blocks.first; blkno < blocks.end(); ++blkno) {
+    const BlockSnapshot block = arena_.read_state(arena_.entry(file.index), blkno);
+    if (block.plan() != ReadPlan::kRead) continue;
+    if (runs.empty() || runs.back().end() != block.slot) runs.push_back({block.slot, 0});
+    ++runs.back().count;
+  }
+  for (const BlockRange slots : runs) blocks_.advise_read(slots.first, slots.count);
+}
+
 }  // namespace helium::vfs

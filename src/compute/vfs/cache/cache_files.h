@@ -18,6 +18,7 @@
 #include "common/pg/rel.h"
 #include "compute/vfs/eviction/disk_space_manager.h"
 #include "compute/vfs/page_source.h"
+#include "compute/vfs/shared/block_range.h"
 
 namespace helium::vfs {
 
@@ -77,6 +78,9 @@ class CacheFiles {
   Result<FillOutcome> fill(const FillTicket& ticket, ByteView page, SlotPriority need);
   // Like fill(), for up to IOV_MAX pages. Pages in adjacent slots are written with one system call.
   void fill_all(std::span<Fill> fills);
+  // Makes the kernel start to read the cached blocks of a range. Their slots may be scattered, so its own readahead
+  // does not find them.
+  void advise_read(EntryRef file, BlockRange blocks) const;
 
  private:
   void free_relation_entry(EntryRef relation) REQUIRES(relations_mutex_);

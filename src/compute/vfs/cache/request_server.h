@@ -26,8 +26,14 @@ namespace helium::vfs {
 
 class RequestServer {
  public:
-  RequestServer(Arena arena, CacheFiles& files, DiskSpaceManager& disk_space, TemporaryFiles& temporary, int workers)
-      : arena_(arena), files_(files), disk_space_(disk_space), temporary_files_(temporary), workers_(workers) {}
+  RequestServer(Arena arena, CacheFiles& files, DiskSpaceManager& disk_space, ScanEviction& scans,
+                TemporaryFiles& temporary, int workers)
+      : arena_(arena),
+        files_(files),
+        disk_space_(disk_space),
+        scans_(scans),
+        temporary_files_(temporary),
+        workers_(workers) {}
   ~RequestServer() { stop(); }
 
   void start(PageSource* source);
@@ -45,11 +51,12 @@ class RequestServer {
   const Arena arena_;
   CacheFiles& files_;
   DiskSpaceManager& disk_space_;
+  ScanEviction& scans_;
   TemporaryFiles& temporary_files_;
   const int workers_;
   Mailboxes mailboxes_{arena_};
   RelationResolver resolver_{arena_, files_, mailboxes_, [this](RelationResolver::Job job) { post(std::move(job)); }};
-  BlockFetcher fetcher_{arena_, files_, disk_space_, mailboxes_};
+  BlockFetcher fetcher_{arena_, files_, disk_space_, scans_, mailboxes_};
   std::atomic<const WalRequestHandler*> wal_handler_ = nullptr;
   std::vector<std::thread> threads_;
   std::atomic<bool> stopping_ = false;

@@ -24,6 +24,22 @@ TEST(ReadStreams, TheNextWindowIsDueAtTheMiddleAndTwiceAsLarge) {
       << "readahead must continue when a sequential scan skips a few blocks";
 }
 
+TEST(ReadStreams, ABackwardScanGetsWindowsDownToTheFirstBlock) {
+  ReadStreams streams;
+  EXPECT_EQ(streams.on_miss({41, 1}, 64).count, 0u);
+  EXPECT_EQ(streams.on_miss({40, 1}, 64), (BlockRange{32, 8}));
+  EXPECT_EQ(streams.on_prefetch_hit(36, 64), (BlockRange{16, 16}));
+  EXPECT_EQ(streams.on_prefetch_hit(35, 64).count, 0u);
+  EXPECT_EQ(streams.on_miss({12, 1}, 64), (BlockRange{0, 12}));
+  EXPECT_EQ(streams.on_prefetch_hit(6, 64).count, 0u);
+}
+
+TEST(ReadStreams, NeighborsAreFetchedAfterManyLeaves) {
+  ReadStreams streams;
+  for (int i = 0; i < 100; ++i, streams.on_leaf_fetched()) ASSERT_EQ(streams.neighbors_of(70, 3200).count, 0u);
+  EXPECT_EQ(streams.neighbors_of(70, 3200), (BlockRange{64, 32}));
+}
+
 TEST(ReadStreams, PointReadsNeitherStartNorEndAStream) {
   ReadStreams streams;
   streams.on_miss({0, 1}, 64);
@@ -185,6 +201,34 @@ TEST_F(ColdReads, StalledRequestsDelayNoOtherProcessAndAreReported) {
   EXPECT_EQ(unlogged.receive(), "16384");
   EXPECT_EQ(sizer.receive(), "0");
   EXPECT_TRUE(cache_->metrics().waits.empty());
+}
+
+class LargeScans : public ColdReads {
+ protected:
+  LargeScans() {
+    options_.budget_bytes = 64 << 20;
+    options_.scans = {.large_blocks = 4000, .distance_blocks = 128};
+  }
+  uint64_t present_blocks() const { return cache_->metrics().present_bytes / kBlockSize; }
+};
+
+TEST_F(LargeScans, OnlyTheFirstScanOfALargeRelationIsEvicted) {
+  put_remote("base/5/401", 4000, 'a');
+  Program p = program();
+  read(p, open_in(p, "base/5/400"), 0, 1000);
+  EXPECT_EQ(cache_->metrics().blocks_evicted, 0u);
+  const std::string large = open_in(p, "base/5/401");
+  read(p, large, 0, 20);
+  read(p, large, 15, 16);
+  EXPECT_EQ(p("write " + large + " 16 77"), "8192");
+  read(p, large, 20, 4000);
+  EXPECT_TRUE(eventually([&] { return present_blocks() < 1000 + 2100; }));
+  const uint64_t misses = cache_->metrics().misses;
+  read(p, large, 15, 16);
+  EXPECT_EQ(p("read " + large + " 16"), "8192 77");
+  EXPECT_EQ(cache_->metrics().misses, misses) << "a block that was read twice, or that storage lacks, must stay";
+  read(p, large, 20, 4000);
+  EXPECT_GT(present_blocks(), 1000u + 3400);
 }
 
 }  // namespace

@@ -1,4 +1,5 @@
 #include "compute/vfs/eviction/chunk_folding.h"
+#include <algorithm>
 
 namespace helium::vfs {
 namespace {
@@ -13,6 +14,9 @@ bool fold_chunk(const Arena& arena, const Residues& residues, EntryRef file, uin
     blocks[i] = arena.read_state(entry, chunk * kChunkBlocks + i);
     if (blocks[i].plan() != ReadPlan::kFetch || residues.find(blocks[i].cell->stamp.load())) return false;
   }
+  // Such a chunk was allocated for a fetch, which folding would waste.
+  const auto is_untouched = [](const BlockSnapshot& block) { return block.word.state() == BlockState::kUntouched; };
+  if (arena.percent_used() < 50 && std::ranges::all_of(blocks, is_untouched)) return false;
   for (uint32_t held = 0; held < kChunkBlocks; ++held) {
     if (blocks[held].compare_and_swap(begin_fill(blocks[held].word))) continue;
     for (uint32_t i = 0; i < held; ++i) blocks[i].cell->word.store(abort_write(blocks[i].word).raw);

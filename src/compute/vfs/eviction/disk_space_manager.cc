@@ -91,9 +91,17 @@ SpaceStatus DiskSpaceManager::mark_disk_full() {
 
 // --- The cache ---
 
+void DiskSpaceManager::set_share(uint64_t bytes) {
+  const MutexLock lock(mutex_);
+  share_ = static_cast<uint32_t>(
+      std::clamp<uint64_t>(bytes / kBlockSize, 8 * kTargetMargins * margin_for(budget_), UINT32_MAX));
+  share_expires_at_ = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+}
+
 uint64_t DiskSpaceManager::needed_slots() const {
   const SweepStats stats = evictor_.sweep_stats();
-  return size_needed(usable_budget_, stats.unevictable() + (is_stalled() ? stats.evictable_soon : 0));
+  return size_needed(std::min(usable_budget_, budget()),
+                     stats.unevictable() + (is_stalled() ? stats.evictable_soon : 0));
 }
 
 uint32_t DiskSpaceManager::missing_free_slots() const {
@@ -102,12 +110,12 @@ uint32_t DiskSpaceManager::missing_free_slots() const {
 
 void DiskSpaceManager::grow() {
   const uint64_t size = file_.size(), required = excess_over(needed_slots(), size);
-  if (required == 0 && size >= budget_) return;
+  if (required == 0 && size >= budget()) return;
   clear_disk_full_if_possible();
   if (arena_.header().disk_full.load() != 0) return;
   const uint64_t free = free_for_blocks();
   const uint64_t allowed =
-      std::min(excess_over(budget_, size), excess_over(free_bytes(), bytes_for_others_) / kBlockSize);
+      std::min(excess_over(budget(), size), excess_over(free_bytes(), bytes_for_others_) / kBlockSize);
   const uint64_t step = std::clamp<uint64_t>(size / 8, kTargetMargins * margin_for(budget_), kStepSlotsMax);
   file_.grow(static_cast<uint32_t>(std::min({std::max(required, allowed), step, free / kBlockSize})));
 }
@@ -136,6 +144,12 @@ SpaceStatus DiskSpaceManager::record_wait() {
 }
 
 void DiskSpaceManager::keep_slots_free() {
+  // A share can fall by gigabytes, for which the steps of run_maintenance() are too rare.
+  if (file_.size() > share_.load()) {
+    const MutexLock lock(mutex_);
+    if (const uint64_t excess = excess_over(file_.size(), std::max<uint64_t>(share_.load(), needed_slots())))
+      evict_and_shrink(excess, Evictor::Mode::kCold);
+  }
   if (slots_.free() >= kLowMargins * margin_for(budget_)) return;
   const MutexLock lock(mutex_);
   refill_free_slots();
@@ -203,6 +217,7 @@ SpaceStatus DiskSpaceManager::free_space_for_file(uint64_t bytes) {
 void DiskSpaceManager::run_maintenance() {
   const MutexLock lock(mutex_, std::try_to_lock);
   if (!lock.owns_lock()) return;
+  if (std::chrono::steady_clock::now() > share_expires_at_) share_ = UINT32_MAX;
   // Other programs may have filled the disk since temporary files were last allowed to grow (temporary_files.h).
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.load() > static_cast<int64_t>(unreserved_bytes() / 8)) credit.store(0);
@@ -219,8 +234,8 @@ void DiskSpaceManager::run_maintenance() {
   const uint64_t spare = excess_over(file_.size(), needed_slots());
   const uint64_t for_reserve =
       std::min(reserve_deficit / kBlockSize, excess_over(file_.size(), blocks_in(kBytesForFirstBlocks)));
-  const uint64_t wanted = std::max(
-      {excess_over(file_.size(), budget_), excess_over(bytes_for_others_ / 2, free_bytes()) / kBlockSize, for_reserve});
+  const uint64_t wanted = std::max({excess_over(file_.size(), budget()),
+                                    excess_over(bytes_for_others_ / 2, free_bytes()) / kBlockSize, for_reserve});
   if (spare != 0 && wanted != 0) evict_and_shrink(std::min(spare, wanted), Evictor::Mode::kCold);
 }
 

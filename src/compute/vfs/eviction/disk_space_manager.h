@@ -102,7 +102,7 @@ class DiskSpaceManager {
   Status start(uint64_t budget_bytes);
   // Refills the WAL reserve, and shrinks the cache if it is too large. Call it periodically.
   void run_maintenance();
-  // Grows the cache or evicts cold blocks if few slots are free.
+  // Grows the cache or evicts cold blocks if few slots are free. Shrinks a cache that exceeds its share by one step.
   void keep_slots_free();
   // free_slot_for() and free_space_for_file() try to free space, and never wait for storage or PostgreSQL. A request
   // with SlotPriority::kUrgent is never told to wait (SpaceStatus::kSoon).
@@ -123,8 +123,12 @@ class DiskSpaceManager {
     return std::chrono::steady_clock::now().time_since_epoch().count() > horizon_deadline_.load();
   }
 
-  uint32_t budget() const { return budget_; }       // In slots.
-  uint64_t waits() const { return waits_.load(); }  // How often kSoon was returned.
+  // See CacheServer::set_share().
+  void set_share(uint64_t bytes);
+  bool is_below_half_of_budget() const { return file_.size() < budget() / 2; }
+  uint32_t own_budget() const { return budget_; }                       // In slots.
+  uint32_t budget() const { return std::min(budget_, share_.load()); }  // In slots.
+  uint64_t waits() const { return waits_.load(); }                      // How often kSoon was returned.
 
  private:
   uint64_t free_bytes() const;
@@ -153,7 +157,9 @@ class DiskSpaceManager {
   uint64_t bytes_for_others_ = 0;  // The free disk space to leave for other programs.
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
+  std::atomic<uint32_t> share_ = UINT32_MAX;  // In slots.
   Mutex mutex_;  // Serializes the growing and shrinking of the blocks file, and the refilling of the WAL reserve.
+  std::chrono::steady_clock::time_point share_expires_at_ GUARDED_BY(mutex_);
   bool was_full_ GUARDED_BY(mutex_) = false;  // Whether the log last reported the disk as full.
 };
 

@@ -167,6 +167,8 @@ void EvictionThread::run_maintenance(Clock::time_point now) {
 void EvictionThread::log_warnings() {
   CacheMetrics metrics;
   add_metrics(metrics);
+  // A cache is normally above its share of the machine's budget for a while after that share has fallen.
+  metrics.budget_bytes = uint64_t{disk_space_.own_budget()} * kBlockSize;
   const bool is_over_budget =
       metrics.size_bytes > metrics.budget_bytes + (was_over_budget_ ? 0 : metrics.budget_bytes / 8);
   if (is_over_budget && !was_over_budget_) {

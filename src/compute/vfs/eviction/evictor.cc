@@ -201,6 +201,19 @@ bool Evictor::evict(const ResidentBlock& block) {
   return try_to_evict(block) == Verdict::kNow;
 }
 
+bool Evictor::evict_after_scan(const ResidentBlock& block) {
+  const MutexLock lock(mutex_);
+  const Verdict verdict = try_to_evict(block);
+  if (verdict == Verdict::kSoon) needs_newer_horizon_.store(true, std::memory_order_relaxed);
+  evicted_after_scan_ += verdict == Verdict::kNow;
+  return verdict == Verdict::kNow;
+}
+
+uint64_t Evictor::evicted_for_space() const {
+  const MutexLock lock(mutex_);
+  return evicted_.load() - evicted_after_scan_;
+}
+
 SweepStats Evictor::sweep_stats() const {
   const MutexLock lock(mutex_);
   return last_sweep_;

@@ -40,7 +40,8 @@ class Evictor {
   // Frees up to `slots` slots, and returns their number. A smaller number means that a full sweep found no more.
   uint32_t evict(uint32_t slots, Mode mode);
   bool is_evictable(const ResidentBlock& block);
-  bool evict(const ResidentBlock& block);  // Returns false if the block is not evictable or has changed.
+  bool evict(const ResidentBlock& block);             // Returns false if the block is not evictable or has changed.
+  bool evict_after_scan(const ResidentBlock& block);  // Like evict(), for ScanEviction.
 
   SweepStats sweep_stats() const;  // Returns the counts of the last full sweep.
   void recount();                  // Updates the counts with a sweep that evicts nothing.
@@ -77,6 +78,7 @@ class Evictor {
   Heat heat_on_refetch(const BlockSnapshot& absent) const;
   uint64_t chunks_folded() const { return chunks_folded_.load(); }
   uint64_t evicted() const { return evicted_.load(); }
+  uint64_t evicted_for_space() const;  // Leaves out the evictions after scans.
   uint64_t evicted_unsettled() const { return evicted_unsettled_.load(); }
 
  private:
@@ -104,6 +106,7 @@ class Evictor {
   // after the horizon has advanced.
   enum class StorageCheck : uint8_t { kPending, kMissing, kMissingAtEarlierHorizon, kRecheck };
   std::map<EntryRef, StorageCheck> storage_checks_ GUARDED_BY(mutex_);
+  uint64_t evicted_after_scan_ GUARDED_BY(mutex_) = 0;
   uint32_t clock_hand_ GUARDED_BY(mutex_) = 0;
   SweepStats last_sweep_ GUARDED_BY(mutex_);     // The counts of the last full sweep.
   SweepStats current_sweep_ GUARDED_BY(mutex_);  // The counts of the sweep in progress.

@@ -8,6 +8,7 @@
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/io_vector.h"
 #include "compute/vfs/preload/real.h"
+#include "compute/vfs/preload/index_prefetch.h"
 
 namespace helium::vfs {
 namespace {
@@ -70,6 +71,10 @@ ssize_t read_run(EntryRef file, const BlockSnapshot& first, const RemainingRead&
   std::atomic_thread_fence(std::memory_order_acquire);
   for (uint32_t i = 0; i < blocks; ++i)
     if (!still_valid({run[i].word}, {run[i].cell->word.load(std::memory_order_relaxed)})) return 0;
+  if (count == 1 && blocks == 1 && bytes_read == ssize_t{kBlockSize})
+    prefetch_for_index_scan(
+        file, remaining.blkno(), static_cast<const std::byte*>(pieces[0].iov_base),
+        g_process.arena.block_slots().heat(first.slot).load(std::memory_order_relaxed) & kFetchedMark);
   record_reads(file, {remaining.blkno(), blocks}, first.slot);
   return bytes_read == 0 ? fail_with_errno(EIO) : bytes_read;
 }

@@ -32,7 +32,7 @@ PrewarmState Prewarmer::run(PageSource& source, const HotBlocks& hot, const std:
   using Clock = std::chrono::steady_clock;
   constexpr Clock::duration kLogInterval = std::chrono::seconds(10), kMaxBackoff = std::chrono::milliseconds(200);
   constexpr int kBackoffFactor = 3;
-  const uint64_t evicted = evictor_.evicted();
+  const uint64_t evicted = evictor_.evicted_for_space();
   uint32_t last_seq = arena_.header().request_seq.load();
   Clock::time_point last_log = Clock::now();
   for (const HotFork& fork : hot.forks) {
@@ -57,7 +57,7 @@ PrewarmState Prewarmer::run(PageSource& source, const HotBlocks& hot, const std:
 
 void Prewarmer::run_small_relations(PageSource& source, const std::vector<RelationId>& relations) {
   constexpr uint32_t kSmallBlocks = 4 * kChunkBlocks;
-  const uint64_t evicted = evictor_.evicted();
+  const uint64_t evicted = evictor_.evicted_for_space();
   if (is_full(evicted)) return;
   std::vector<std::future<Result<ForkSizes>>> sizes;
   for (const RelationId& id : relations) sizes.push_back(request_sizes(source, id));
@@ -75,7 +75,7 @@ void Prewarmer::run_small_relations(PageSource& source, const std::vector<Relati
 }
 
 bool Prewarmer::is_full(uint64_t evicted_before) const {
-  return evictor_.evicted() != evicted_before ||
+  return evictor_.evicted_for_space() != evicted_before ||
          blocks_.size() >= uint64_t{arena_.block_slots().free()} + disk_space_.budget() / 4 * 3;
 }
 
