@@ -202,6 +202,8 @@ Daemon pageserver_daemon(const state::ClusterDir& cluster, const state::Pageserv
   if (config.check_redo) daemon.arguments.push_back("--check-redo");
   if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
   if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
+  if (const auto bytes = cluster.config.pageserver_memory_bytes)
+    daemon.arguments.push_back(fmt::format("--memory-bytes={}", *bytes));
   if (!pageserver.job_budget.empty()) daemon.arguments.push_back("--job-budget=" + pageserver.job_budget);
   daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.dir) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};

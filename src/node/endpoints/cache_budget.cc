@@ -9,6 +9,10 @@
 #include "common/io/untrusted_file.h"
 #include "common/state/work_lock.h"
 #include "node/endpoints/saved_assignments.h"
+#include <numeric>
+#include "common/base/threads/for_each.h"
+#include "node/endpoints/agents.h"
+#include "node/endpoints/frozen_records.h"
 
 namespace helium::node {
 namespace {
@@ -29,8 +33,17 @@ bool manifest_has_unlogged_blocks(const Fd& dir) {
   return ::pread(file.get(), &slots, sizeof(slots), kUnloggedSlotsOffset) < 0 || slots != 0;
 }
 
-uint64_t saved_cache_budget_bytes(const state::ClusterDir& cluster) {
-  if (cluster.config.saved_cache_budget_bytes) return *cluster.config.saved_cache_budget_bytes;
+// Returns 0 for an endpoint in a sandbox, whose disk has a fixed size.
+uint64_t running_cache_bytes(const state::ClusterDir& cluster, const std::string& name) {
+  const Fd dir(::open((cluster.endpoints_dir() / name / "cache").c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  struct stat status{};
+  return dir && ::fstatat(dir.get(), "blocks", &status, AT_SYMLINK_NOFOLLOW) == 0
+             ? static_cast<uint64_t>(status.st_blocks) * 512
+             : 0;
+}
+
+uint64_t cache_budget_bytes(const state::ClusterDir& cluster) {
+  if (cluster.config.cache_budget_bytes) return *cluster.config.cache_budget_bytes;
   std::error_code ignored;  // The capacity is then the largest number.
   return std::max<uint64_t>(kDefaultBudgetBytesMin,
                             std::filesystem::space(cluster.endpoints_dir(), ignored).capacity / 4);
@@ -73,12 +86,53 @@ std::vector<std::string> choose_caches_to_remove(const SavedCaches& caches, uint
   return chosen;
 }
 
-void SavedCacheBudget::on_endpoint_used(const std::string& name) {
+CacheShares divide_cache_budget(uint64_t budget_bytes, CacheUsage usage) {
+  uint64_t left = budget_bytes - std::min(usage.fixed + std::min(usage.saved, budget_bytes / 4), budget_bytes / 2);
+  const uint64_t running = std::min(left, std::accumulate(usage.running.begin(), usage.running.end(), uint64_t{0}));
+  std::ranges::sort(usage.running, std::greater());
+  for (; usage.running.size() > 1 && usage.running.back() < left / usage.running.size(); usage.running.pop_back())
+    left -= usage.running.back();
+  return {std::max(left / std::max<uint64_t>(usage.running.size(), 1), kCacheShareBytesMin),
+          budget_bytes - std::min(budget_bytes, running + usage.fixed)};
+}
+
+// An agent forgets a limit that is not repeated, so an endpoint with a small cache needs no request.
+uint64_t CacheBudget::limit_running(const state::ClusterDir& cluster, const std::set<std::string>& names,
+                                    uint64_t budget_bytes) const {
+  CacheUsage usage{.saved = total_bytes_ - unlogged_bytes_, .fixed = unlogged_bytes_};
+  std::vector<std::string> running;
+  for (const std::string& name : names) {
+    const uint64_t bytes = running_cache_bytes(cluster, name);
+    if (bytes == 0 || !process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
+    if (is_frozen(cluster, name)) {
+      usage.fixed += bytes;
+    } else {
+      usage.running.push_back(bytes);
+      running.push_back(name);
+    }
+  }
+  const CacheShares shares = divide_cache_budget(budget_bytes, usage);
+  std::vector<state::Endpoint> near_limit;
+  for (size_t i = 0; i < running.size(); ++i) {
+    if (usage.running[i] < shares.each_running_bytes / 2) continue;
+    if (const Result<SavedAssignment> saved = read_saved_assignment(cluster, running[i]))
+      near_limit.push_back(saved_endpoint(cluster, running[i], saved->registration));
+  }
+  (void)for_each_concurrently(near_limit.size(), 8, [&](size_t i) {
+    if (!is_frozen(cluster, near_limit[i].name))
+      (void)call_local_agent(cluster, near_limit[i], "PUT", "/v1/cache_share",
+                             fmt::format(R"({{"bytes":{}}})", shares.each_running_bytes), std::chrono::seconds(1));
+    return Status();
+  });
+  return shares.all_saved_bytes + unlogged_bytes_;
+}
+
+void CacheBudget::on_endpoint_used(const std::string& name) {
   const MutexLock lock(mutex_);
   used_.insert(name);
 }
 
-bool SavedCacheBudget::update(const state::ClusterDir& cluster, const std::string& name) {
+bool CacheBudget::update(const state::ClusterDir& cluster, const std::string& name) {
   std::optional<SavedCacheInfo> info = inspect_saved_cache(saved_cache_dir(cluster, name));
   if (info && process::running_pid(cluster.endpoint_files(name).pid_file)) {
     info.reset();
@@ -87,10 +141,12 @@ bool SavedCacheBudget::update(const state::ClusterDir& cluster, const std::strin
   const auto old = caches_.extract(name);
   if (old) total_bytes_ -= old.mapped().bytes;
   if (info) total_bytes_ += (caches_[name] = *info).bytes;
+  if (old && old.mapped().has_unlogged_tables) unlogged_bytes_ -= old.mapped().bytes;
+  if (info && info->has_unlogged_tables) unlogged_bytes_ += info->bytes;
   return old ? info != old.mapped() : info.has_value();
 }
 
-void SavedCacheBudget::enforce(const state::ClusterDir& cluster) {
+void CacheBudget::enforce(const state::ClusterDir& cluster) {
   std::set<std::string> used;
   {
     const MutexLock lock(mutex_);
@@ -101,10 +157,13 @@ void SavedCacheBudget::enforce(const state::ClusterDir& cluster) {
     for (const std::string& name : saved_assignment_names(cluster)) used.insert(name);
   }
   for (const std::string& name : used) update(cluster, name);
-  const uint64_t budget_bytes = saved_cache_budget_bytes(cluster);
+  const uint64_t whole_bytes = cache_budget_bytes(cluster);
+  const uint64_t budget_bytes = std::min(whole_bytes, limit_running(cluster, used, whole_bytes));
   if (total_bytes_ <= budget_bytes) return;
+  // Unlogged tables are never lost to make space for a running endpoint.
   const auto choose = [&] {
-    return choose_caches_to_remove(caches_, budget_bytes, cluster.config.saved_cache_budget_bytes.has_value());
+    return choose_caches_to_remove(caches_, budget_bytes,
+                                   cluster.config.cache_budget_bytes.has_value() && unlogged_bytes_ > whole_bytes);
   };
   if (choose().empty()) return;
   // The total may include caches that were deleted with their endpoint or by hand.
@@ -115,7 +174,7 @@ void SavedCacheBudget::enforce(const state::ClusterDir& cluster) {
   }
 }
 
-Status SavedCacheBudget::remove(const state::ClusterDir& cluster, const std::string& name) {
+Status CacheBudget::remove(const state::ClusterDir& cluster, const std::string& name) {
   const SavedCacheInfo info = caches_.at(name);
   // The kernel frees the space when these descriptors are closed. That can take long, so it happens after the lock.
   std::vector<Fd> files;
@@ -130,6 +189,7 @@ Status SavedCacheBudget::remove(const state::ClusterDir& cluster, const std::str
   }
   ::rmdir(path.c_str());
   total_bytes_ -= caches_.extract(name).mapped().bytes;
+  if (info.has_unlogged_tables) unlogged_bytes_ -= info.bytes;
   if (info.has_unlogged_tables)
     log::warn("removed a saved cache to meet the budget, so its unlogged tables will be empty",
               {{"endpoint", name}, {"bytes", info.bytes}});

@@ -1,4 +1,4 @@
-// Keeps the saved caches of a machine's stopped endpoints within a budget (docs/operations/warm-start.md).
+// Keeps the caches of a machine's endpoints, running or stopped, within one budget (docs/operations/cache.md).
 
 #pragma once
 
@@ -23,23 +23,46 @@ std::optional<SavedCacheInfo> inspect_saved_cache(const std::filesystem::path& d
 std::vector<std::string> choose_caches_to_remove(const SavedCaches& caches, uint64_t budget_bytes,
                                                  bool may_lose_unlogged_tables);
 
-class SavedCacheBudget {
+// A running endpoint may always have this much.
+inline constexpr uint64_t kCacheShareBytesMin = 64 << 20;
+
+// The disk space that a machine's caches use, in bytes.
+struct CacheUsage {
+  std::vector<uint64_t> running;
+  uint64_t saved = 0;
+  uint64_t fixed =
+      0;  // The caches of frozen endpoints, and saved ones with unlogged tables. They are not part of `saved`.
+};
+
+struct CacheShares {
+  uint64_t each_running_bytes = 0, all_saved_bytes = 0;
+};
+
+// Divides the budget. All running endpoints get the same limit, which includes what the smaller ones do not use. They
+// displace saved caches until those have a quarter of the budget, and together they can always have half of it. The
+// function is pure.
+CacheShares divide_cache_budget(uint64_t budget_bytes, CacheUsage usage);
+
+class CacheBudget {
  public:
   // Reports that the endpoint runs or has just stopped, so that its cache is examined again. Thread safe.
   void on_endpoint_used(const std::string& name);
-  // Removes caches until the budget is met, which can take seconds. One thread calls it periodically. The next call
-  // repeats whatever has failed.
+  // Limits running caches and removes saved ones until the budget is met, which can take seconds. One thread calls it
+  // periodically. The next call repeats whatever has failed.
   void enforce(const state::ClusterDir& cluster);
 
  private:
   // Examines one endpoint's cache again. Returns true if it has changed.
   bool update(const state::ClusterDir& cluster, const std::string& name);
+  // Sends their limit to those of the endpoints that are near it. Returns the bytes that all saved caches may have.
+  uint64_t limit_running(const state::ClusterDir& cluster, const std::set<std::string>& names,
+                         uint64_t budget_bytes) const;
   Status remove(const state::ClusterDir& cluster, const std::string& name);
 
   Mutex mutex_;
   std::set<std::string> used_ GUARDED_BY(mutex_);
   SavedCaches caches_;
-  uint64_t total_bytes_ = 0;
+  uint64_t total_bytes_ = 0, unlogged_bytes_ = 0;  // Of all saved caches, and of those with unlogged tables.
   std::chrono::steady_clock::time_point next_full_scan_{};
 };
 

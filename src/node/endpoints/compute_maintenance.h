@@ -20,13 +20,13 @@ namespace helium::node {
 class ComputeMaintenance {
  public:
   // `budget` is told which endpoints run, and must outlive this object.
-  explicit ComputeMaintenance(SavedCacheBudget& budget) : budget_(budget) { sweep_.on_scanned(0); }
+  explicit ComputeMaintenance(CacheBudget& budget) : budget_(budget) { sweep_.on_scanned(0); }
   void tick(const state::ClusterDir& cluster);
 
  private:
   std::set<std::string> possibly_running(const state::ClusterDir& cluster);
 
-  SavedCacheBudget& budget_;
+  CacheBudget& budget_;
   std::map<std::string, HeartbeatWatch> watches_;
   Freezer freezer_;
   SlowScan full_check_{std::chrono::seconds(0)}, sweep_{std::chrono::minutes(10)};

@@ -104,7 +104,7 @@ std::vector<PeriodicTask> add_compute_routes(http::Server& server, state::Cluste
   server.route("POST", node::kLeaseEndPath, grant);
 
   std::vector<PeriodicTask> tasks;
-  const auto budget = std::make_shared<node::SavedCacheBudget>();
+  const auto budget = std::make_shared<node::CacheBudget>();
   tasks.emplace_back(std::chrono::seconds(5), PeriodicTask::FirstRun::kAfterInterval, [service, budget] {
     if (const auto cluster = service->current_cluster()) budget->enforce(*cluster);
   });

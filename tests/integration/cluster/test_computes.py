@@ -252,5 +252,5 @@ def test_a_node_keeps_its_saved_caches_within_the_budget(cluster):
     saved = directory_on(main, "c") / "kept_cache"
     cluster.api("POST", main.endpoint + "/suspend")
     assert saved.exists()
-    cluster.helium("config", "set", "saved-cache-budget", "1kB")
+    cluster.helium("config", "set", "cache-budget", "1kB")
     wait_until(lambda: not saved.exists(), 60, "the removal of the cache")

@@ -13,12 +13,16 @@ pytestmark = [pytest.mark.cold, pytest.mark.on_disk]
 
 PAGES = 600
 SUM = sum(range(10 * PAGES + 1))
+BY_INDEX = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off"
 WAYS = {
     "sequential": "SELECT sum(i) FROM sequential",
     "parallel": "SET parallel_setup_cost = 0; SET min_parallel_table_scan_size = 0; SELECT sum(i) FROM parallel",
     "bitmap": "SET enable_seqscan = off; SET enable_indexscan = off; SELECT sum(i) FROM bitmap WHERE (i - 1) / 10 % 3 = 0",
     "vacuumed": "VACUUM vacuumed",
     "indexed": "CREATE INDEX ON indexed (i)",
+    "backward": f"{BY_INDEX}; SELECT sum(length(pad)) FROM (SELECT pad FROM backward ORDER BY i DESC) s",
+    "scattered": f"{BY_INDEX}; SELECT sum(i) FROM (SELECT i FROM scattered ORDER BY hashint4(i)) s",
+    "duplicates": f"{BY_INDEX}; SELECT sum(i) FROM duplicates WHERE (i - 1) / 10 % 2 = 0",
 }
 
 
@@ -29,6 +33,7 @@ def test_scans_fetch_blocks_in_batches(make_small_cache_endpoint, version):
         for table in WAYS:
             wide_table(session, table, PAGES)
         session.execute("CREATE INDEX ON bitmap (((i - 1) / 10 % 3))")
+        session.execute("CREATE INDEX ON backward (i); CREATE INDEX ON scattered (hashint4(i)); CREATE INDEX ON duplicates (((i - 1) / 10 % 2))")
     endpoint.restart("immediate")
     for table, query in WAYS.items():
         before = endpoint.metric("cache_blocks_readahead_total")
@@ -38,6 +43,31 @@ def test_scans_fetch_blocks_in_batches(make_small_cache_endpoint, version):
         if table != "bitmap" or version < 18:  # since 18, I/O workers read concurrently and give no prefetch advice
             assert ahead > (PAGES / 6 if table == "bitmap" else PAGES / 3), table
         assert endpoint.value(f"SELECT sum(i) FROM {table}") == SUM
+
+
+@pytest.mark.long
+def test_one_scan_copies_no_large_table_and_endpoints_share_a_budget(make_small_cache_endpoint):
+    main = make_small_cache_endpoint(cache="2GB")
+    cluster, pages = main.cluster, 50_000
+    with main.connect() as session:
+        wide_table(session, "t", pages)
+        session.execute("CREATE INDEX ON t (i)")
+        session.execute("VACUUM t")
+    cluster.branch("child")
+    child = cluster.endpoint("child", "child", settings={"autovacuum": "off", "shared_buffers": "8MB"})
+
+    def scan():
+        assert child.value("SELECT sum(i) FROM t WHERE pad <> ''") == sum(range(10 * pages + 1))
+        return child.metric("cache_present_bytes") / 8192 / pages
+
+    child.sql("SELECT count((SELECT i FROM t WHERE i = abs(hashint4(g)) % 500000)) FROM generate_series(1, 2000) g")
+    assert child.metric("cache_blocks_wanted_total") < 600, "the 1,370 leaves of the index must come in batches"
+    assert scan() < 0.25
+    assert scan() > 0.9
+    cluster.helium("start")  # The budget needs helium_node.
+    cluster.helium("config", "set", "cache-budget", "600MB")
+    wait_until(lambda: sum(each.metric("cache_size_bytes") for each in (main, child)) <= 600 << 20, 120, "the budget")
+    assert 0.5 < scan() < 0.85
 
 
 @pytest.mark.long

@@ -31,13 +31,13 @@ def test_the_budget_removes_caches_with_unlogged_tables_last(make_cluster_of, te
     run_and_suspend(unlogged, "CREATE UNLOGGED TABLE t AS SELECT 1")
     run_and_suspend(logged, "CREATE TABLE t AS SELECT 1")
 
-    cluster.helium("config", "set", "saved-cache-budget", f"{(saved_bytes(unlogged) + saved_bytes(logged)) // 1024 - 1}kB")
+    cluster.helium("config", "set", "cache-budget", f"{(saved_bytes(unlogged) + saved_bytes(logged)) // 1024 - 1}kB")
     wait_until(lambda: not (logged.dir / "kept_cache").exists(), 60, "the removal of the newer cache")
     assert logged.sql("SELECT count(*) FROM t") == 1
     assert run_and_suspend(unlogged, "SELECT count(*) FROM t") == 1
 
     cluster.expect_log("its unlogged tables will be empty")
-    cluster.helium("config", "set", "saved-cache-budget", "1kB")
+    cluster.helium("config", "set", "cache-budget", "1kB")
     wait_until(lambda: not (unlogged.dir / "kept_cache").exists(), 60, "the removal of the last cache")
     assert unlogged.sql("SELECT count(*) FROM t") == 0
     assert (temp_dir / "foreign" / "blocks").exists()

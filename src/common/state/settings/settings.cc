@@ -195,10 +195,12 @@ std::vector<Setting> make_settings() {
                    "Port of the proxy. The next port serves its status and metrics."),
       budget_setting("disk-budget", &PageserverConfig::disk_budget,
                      "Maximum size of the layer files on a pageserver's disk, such as 100GB. Default: no limit."),
-      budget_setting("memory-budget", &PageserverConfig::memory_budget,
-                     "Memory of a pageserver for WAL that is not yet in layer files. Default: 1GB."),
-      budget_setting("job-budget", &PageserverConfig::job_budget,
-                     "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 256MB."),
+      budget_setting(
+          "memory-budget", &PageserverConfig::memory_budget,
+          "Memory of a pageserver for WAL that is not yet in layer files. The default depends on pageserver-memory."),
+      budget_setting(
+          "job-budget", &PageserverConfig::job_budget,
+          "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 32MB per core, and at least 256MB."),
       make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint),
                    "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT]."),
       make_setting("s3-region", kClusterRestart, optional_text, FIELD(s3.region),
