@@ -250,8 +250,16 @@ bool LayerBytes::start_prefetch(Extents extents, PrefetchThreads::Limits limits)
   const LayerContext& context = *layer_context_;
   const uint64_t begin = extents.first * context.extent_bytes,
                  size = std::min(extents.end * context.extent_bytes, size_) - begin;
-  const auto download = [extents, begin, size, handle = handle_, evict_calls = evict_calls_.load(),
-                         store = context.store, key = context.key_prefix + name_, budget = context.budget.get()] {
+  const auto download = [extents, begin, size, may_link = local_bytes_ == 0, handle = handle_,
+                         evict_calls = evict_calls_.load(), store = context.store, key = context.key_prefix + name_,
+                         budget = context.budget.get()] {
+    if (may_link) {
+      const MutexLock lock(handle->mutex);
+      if (LayerBytes* layer = handle->layer; layer != nullptr && layer->evict_calls_ == evict_calls) {
+        layer->link_from_store();
+        if (layer->is_local()) return layer->finish_fetch(extents, nullptr);
+      }
+    }
     Bytes bytes(size);
     const bool is_fetched = store->get_range(key, begin, bytes).has_value();
     if (is_fetched) budget->fetched_bytes_ += size;
