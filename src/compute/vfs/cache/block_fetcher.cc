@@ -227,7 +227,7 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
     errors_ += has_failed;
   } else if (*fill.outcome == FillOutcome::kFilled) {
     ++blocks_filled_;
-    if (!is_prefetch && request.tickets.size() == 1 && looks_like_btree_leaf(fill.page.data()))
+    if (!is_prefetch && request.tickets.size() == 1 && may_be_btree_leaf(fill.page.data()))
       streams_of(ticket.file).on_leaf_fetched();
     if (is_prefetch && !request.is_for_neighbors) unread_.push_back({id, *fill.slot, Clock::now()});
   } else {

@@ -34,12 +34,12 @@ bool load_latest_leaf(IndexScan& scan) {
 
 void prefetch_for_index_scan(EntryRef file, uint32_t blkno, const std::byte* page, bool was_fetched) {
   IndexScan& scan = g_index_scan;
-  if (looks_like_btree_leaf(page)) {
+  if (may_be_btree_leaf(page)) {
     scan.leaf_file = file;
     scan.leaf_blkno = blkno;
     scan.previous_relnode = 0;
   }
-  if (!was_fetched || !looks_like_heap_page(page)) return;
+  if (!was_fetched || !may_be_heap_page(page)) return;
   const Arena& arena = g_process.arena;
   EntryKey key = arena.entry(file.index).key.load();
   if (key.kind != EntryKind::kRelFile || key.sub != 0) return;

@@ -17,14 +17,14 @@ uint32_t u16_at(const std::byte* page, uint32_t at) {
 
 }  // namespace
 
-bool looks_like_btree_leaf(const std::byte* page) {
+bool may_be_btree_leaf(const std::byte* page) {
   constexpr uint32_t kLeaf = 1, kDeleted = 4, kCycleIdMax = 0xFF7F;
   return u16_at(page, kSpecialAt) == kBtreeOpaqueAt &&
          (u16_at(page, kBtreeOpaqueAt + 12) & (kLeaf | kDeleted)) == kLeaf &&
          u16_at(page, kBtreeOpaqueAt + 14) <= kCycleIdMax;
 }
 
-bool looks_like_heap_page(const std::byte* page) { return u16_at(page, kSpecialAt) == kPageEnd; }
+bool may_be_heap_page(const std::byte* page) { return u16_at(page, kSpecialAt) == kPageEnd; }
 
 void IndexOrder::load(const std::byte* leaf) {
   constexpr uint32_t kLowerAt = 12, kItemsAt = 24, kTidBytes = 6, kNormalItem = 1, kAltTid = 0x2000, kPosting = 0x2000;

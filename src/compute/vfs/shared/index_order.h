@@ -13,8 +13,8 @@
 namespace helium::vfs {
 
 // These functions take a page of 8 kB.
-bool looks_like_btree_leaf(const std::byte* page);
-bool looks_like_heap_page(const std::byte* page);
+bool may_be_btree_leaf(const std::byte* page);
+bool may_be_heap_page(const std::byte* page);
 
 class IndexOrder {
  public:
