@@ -8,6 +8,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/object_store/s3/s3_responses.h"
 #include "common/object_store/s3/s3_signature.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::s3 {
 namespace {
@@ -16,6 +17,17 @@ constexpr uint64_t kLargeBodyBytes = 1 << 20;
 
 std::unexpected<Error> canceled() {
   return fail(ErrorCode::kCanceled, "canceled because the process is shutting down");
+}
+
+// Returns the tenant whose object or prefix the request names, or TenantId() if there is none.
+TenantId tenant_of_request(const Request& request) {
+  const std::string target = request.path + "?" + request.query;
+  for (const std::string_view dir : {"tenants/", "wal/", "tenants%2F", "wal%2F"}) {
+    const size_t at = target.rfind(dir);
+    if (at == std::string::npos) continue;
+    if (const auto tenant = parse_tenant_id(target.substr(at + dir.size(), 32))) return *tenant;
+  }
+  return {};
 }
 
 bool is_retryable(const Response& response) {
@@ -81,7 +93,14 @@ Result<Response> Client::attempt_with_keys(const Request& request, Clock::time_p
 
 Result<Response> Client::attempt(Request request, const Keys& keys, Clock::time_point deadline) {
   const bool is_large = request.body.size >= kLargeBodyBytes;
-  HELIUM_ASSIGN(std::unique_ptr<HttpConnection> connection, acquire_connection(is_large, deadline));
+  const auto account = TenantAccount::of(tenant_of_request(request));
+  const auto should_give_up = [&] { return canceled_ || Clock::now() >= deadline; };
+  const FairSemaphore::Slot large_slot = is_large ? large_slots_.acquire(account->tenant(), should_give_up) : nullptr;
+  const FairSemaphore::Slot slot =
+      !is_large || large_slot ? slots_.acquire(account->tenant(), should_give_up) : nullptr;
+  if (canceled_) return canceled();
+  if (!slot) return fail(ErrorCode::kUnavailable, "timed out waiting for a free connection to the S3 server");
+  HELIUM_ASSIGN(std::unique_ptr<HttpConnection> connection, acquire_connection());
   sign(request, keys, bucket_.region, std::time(nullptr));
   uint64_t seen_bytes = 0;
   Clock::time_point last_progress_at = Clock::now();
@@ -94,35 +113,23 @@ Result<Response> Client::attempt(Request request, const Keys& keys, Clock::time_
       return {};
     return fail(ErrorCode::kUnavailable, "timed out waiting for the S3 server");
   });
-  release_connection(std::move(connection), is_large);
+  release_connection(std::move(connection));
+  account->add(Resource::kStoreRequests, 1);
+  account->add(Resource::kStoreBytes, request.body.size + (response ? response->body.size() : 0));
   return response;
 }
 
-Result<std::unique_ptr<HttpConnection>> Client::acquire_connection(bool is_large, Clock::time_point deadline) {
-  MutexLock lock(mutex_);
-  const bool is_free = changed_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
-    return canceled_ || (busy_ < limits_.connections && (!is_large || 2 * busy_large_ < limits_.connections));
-  });
-  if (canceled_) return canceled();
-  if (!is_free) return fail(ErrorCode::kUnavailable, "timed out waiting for a free connection to the S3 server");
-  std::unique_ptr<HttpConnection> connection;
-  if (idle_.empty()) {
-    HELIUM_ASSIGN(connection, HttpConnection::create(bucket_.endpoint, access_.ca_file));
-  } else {
-    connection = std::move(idle_.back());
-    idle_.pop_back();
-  }
-  ++busy_;
-  busy_large_ += is_large;
+Result<std::unique_ptr<HttpConnection>> Client::acquire_connection() {
+  const MutexLock lock(mutex_);
+  if (idle_.empty()) return HttpConnection::create(bucket_.endpoint, access_.ca_file);
+  std::unique_ptr<HttpConnection> connection = std::move(idle_.back());
+  idle_.pop_back();
   return connection;
 }
 
-void Client::release_connection(std::unique_ptr<HttpConnection> connection, bool is_large) {
+void Client::release_connection(std::unique_ptr<HttpConnection> connection) {
   const MutexLock lock(mutex_);
   idle_.push_back(std::move(connection));
-  --busy_;
-  busy_large_ -= is_large;
-  changed_.notify_all();
 }
 
 void Client::cancel() {

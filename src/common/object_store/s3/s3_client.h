@@ -22,6 +22,7 @@
 #include "common/object_store/s3/http_connection.h"
 #include "common/object_store/s3/s3_config.h"
 #include "common/object_store/s3/temporary_keys.h"
+#include "common/base/accounts/fair_semaphore.h"
 
 namespace helium::s3 {
 
@@ -29,7 +30,7 @@ using Duration = std::chrono::milliseconds;
 
 struct Limits {
   // The size of the connection pool. Further requests wait until their deadline. Requests with large bodies use at most
-  // half of the connections.
+  // half of the connections. The objects of one tenant get at most three quarters of either number.
   size_t connections = 64;
   int attempts = 6;
   // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
@@ -69,8 +70,8 @@ class Client {
   using Clock = std::chrono::steady_clock;
   Result<Response> attempt_with_keys(const Request& request, Clock::time_point deadline, bool& has_replaced_keys);
   Result<Response> attempt(Request request, const Keys& keys, Clock::time_point deadline);
-  Result<std::unique_ptr<HttpConnection>> acquire_connection(bool is_large, Clock::time_point deadline);
-  void release_connection(std::unique_ptr<HttpConnection> connection, bool is_large);
+  Result<std::unique_ptr<HttpConnection>> acquire_connection();
+  void release_connection(std::unique_ptr<HttpConnection> connection);
 
   const Bucket bucket_;
   const S3Access access_;
@@ -80,8 +81,8 @@ class Client {
   Mutex mutex_;
   CondVar changed_;
   std::vector<std::unique_ptr<HttpConnection>> idle_ GUARDED_BY(mutex_);
-  size_t busy_ GUARDED_BY(mutex_) = 0;
-  size_t busy_large_ GUARDED_BY(mutex_) = 0;
+  FairSemaphore slots_{limits_.connections, limits_.connections - limits_.connections / 4};
+  FairSemaphore large_slots_{(limits_.connections + 1) / 2, (limits_.connections + 1) / 2 - limits_.connections / 8};
 };
 
 }  // namespace helium::s3
