@@ -32,7 +32,7 @@ Status SegmentVerifier::check(uint64_t segno, ByteView segment) {
       if (!found) return fail(found.error());
       first = *found;
     }
-    state_.reset(new State{pg::WalStreamDecoder(first)});
+    state_.reset(new State{pg::WalStreamDecoder(first, 0, pg::LongRecords::kHeaderOnly)});
     segment = segment.subspan(first - start);
   }
   state_->decoder.feed(segment);

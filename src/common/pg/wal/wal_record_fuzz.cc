@@ -3,6 +3,7 @@
 
 #include "common/base/check.h"
 #include "common/pg/wal/wal_record.h"
+#include "common/pg/wal/long_record.h"
 
 using namespace helium;
 using namespace helium::pg;
@@ -24,7 +25,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   store(record.data(), static_cast<uint32_t>(record.size()));  // Otherwise no input would pass the length check.
 
   const auto decoded = decode_record(record, pg_version);
+  const auto shorter = shorten_record(record, pg_version);
   if (!decoded) return 0;
+  CHECK(!shorter || decode_record(*shorter, pg_version).value().blocks.size() == decoded->blocks.size());
   std::array<std::byte, kBlockSize> page;
   CHECK(within(decoded->main_data, record));
   for (const BlockRef& block : decoded->blocks) {

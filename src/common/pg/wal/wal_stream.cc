@@ -9,6 +9,7 @@
 #include "common/pg/constants.h"
 #include "common/pg/wal/wal_build.h"
 #include "common/pg/wal/wal_page.h"
+#include "common/pg/wal/long_record.h"
 
 namespace helium::pg {
 namespace {
@@ -38,9 +39,13 @@ bool has_valid_checksum(ByteView record) {
 // Within a record, `record` holds the bytes collected so far. A record that is on a single page and was fed in one
 // piece is returned without copying.
 struct WalStreamDecoder::Impl {
-  Impl(Lsn start, int pg_version)
-      : cursor(start), record_end(start), magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
+  Impl(Lsn start, int pg_version, LongRecords long_records)
+      : long_records(long_records),
+        cursor(start),
+        record_end(start),
+        magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
 
+  const LongRecords long_records;
   Lsn cursor;         // The next byte to consume.
   ByteView unread;    // The bytes from `cursor` on, in the caller's buffer or in `unread_copy`.
   Bytes unread_copy;  // A copy of the bytes that were unread when next() needed more input.
@@ -58,6 +63,13 @@ struct WalStreamDecoder::Impl {
   uint32_t total_len = 0;  // 0 until the record's first four bytes have been read.
   bool header_checked = false;
   Bytes record;
+  uint32_t consumed_len = 0;  // The bytes of the record that were consumed. It exceeds record.size() if `cut` is set.
+  bool is_long = false;
+  struct Cut {
+    Bytes header;     // The original one.
+    Crc32c checksum;  // Of the consumed bytes after the header.
+  };
+  std::optional<Cut> cut;  // Set if the rest of a long record is not collected.
   std::optional<Error> error;
 
   ByteView rest() const { return unread; }
@@ -74,7 +86,9 @@ struct WalStreamDecoder::Impl {
   void drop_record() {
     in_record = false;
     header_checked = false;
-    total_len = 0;
+    total_len = consumed_len = 0;
+    is_long = false;
+    cut.reset();
     record.clear();
     if (record.capacity() > kMaxRetainedCapacity) record.shrink_to_fit();
   }
@@ -103,6 +117,7 @@ struct WalStreamDecoder::Impl {
   Result<std::optional<WalRecordView>> next();
   Result<bool> read_page_header();
   Result<bool> collect_record_bytes();
+  void cut_if_long();
   std::optional<ByteView> complete_record_at_cursor() const;
   ByteView next_fast_path();
   Status check_record_header(ByteView bytes);
@@ -154,7 +169,7 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
     drop_record();
   }
   if (in_record) {
-    const uint64_t missing = total_len - record.size();
+    const uint64_t missing = total_len - consumed_len;
     if (!continues || remaining != missing) {
       return corrupt(fmt::format("WAL page at {} has a continuation of {} bytes, but the record at {} needs {} more",
                                  to_string(cursor), continues ? remaining : 0, to_string(record_start), missing));
@@ -167,14 +182,34 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   return true;
 }
 
+void WalStreamDecoder::Impl::cut_if_long() {
+  const bool is_header_enough = long_records == LongRecords::kHeaderOnly;
+  if (total_len <= kLongRecordBytes || is_long ||
+      consumed_len < (is_header_enough ? kWalRecordHeader : kLongRecordBytes))
+    return;
+  is_long = true;
+  if (long_records == LongRecords::kWhole) return;
+  Bytes header(record.data(), record.data() + kWalRecordHeader);
+  std::optional<Bytes> shorter =
+      is_header_enough ? header
+                       : shorten_record(ByteView(record).first(kLongRecordBytes), pg_version_of_wal_magic(magic));
+  if (!shorter) return;
+  cut = Cut{std::move(header), Crc32c().add(ByteView(record).subspan(kWalRecordHeader))};
+  record = std::move(*shorter);
+}
+
 // Appends the record's bytes on the current page to `record`. Returns true if the record is complete.
 Result<bool> WalStreamDecoder::Impl::collect_record_bytes() {
   while (true) {
     const uint32_t left_on_page = kWalPageSize - wal_page_offset(cursor);
     const size_t known_len = total_len != 0 ? total_len : sizeof(uint32_t);
-    const size_t take = std::min<size_t>({left_on_page, known_len - record.size(), rest().size()});
-    record.insert(record.end(), rest().begin(), rest().begin() + static_cast<ptrdiff_t>(take));
+    const size_t take = std::min<size_t>({left_on_page, known_len - consumed_len, rest().size()});
+    if (cut)
+      cut->checksum.add(rest().first(take));
+    else
+      record.insert(record.end(), rest().begin(), rest().begin() + static_cast<ptrdiff_t>(take));
     consume(take);
+    consumed_len += static_cast<uint32_t>(take);
     if (total_len == 0 && record.size() == sizeof(uint32_t)) {
       total_len = load<uint32_t>(record.data());
       if (total_len < kWalRecordHeader || total_len > kRecordLengthMax) {
@@ -186,7 +221,8 @@ Result<bool> WalStreamDecoder::Impl::collect_record_bytes() {
       HELIUM_TRY(check_record_header(record));
       header_checked = true;
     }
-    return total_len != 0 && record.size() == total_len;
+    cut_if_long();
+    return total_len != 0 && consumed_len == total_len;
   }
 }
 
@@ -235,7 +271,10 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
 // Verifies the checksum of a fully consumed record, then advances to its aligned end, or to the end of the segment for
 // an XLOG_SWITCH record.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
-  if (!has_valid_checksum(bytes)) {
+  const bool is_valid =
+      cut ? Crc32c(cut->checksum).add(cut->header.data(), kCrcAt).value() == load<uint32_t>(&cut->header[kCrcAt])
+          : has_valid_checksum(bytes);
+  if (!is_valid) {
     return corrupt(fmt::format("WAL record at {} has an incorrect checksum", to_string(record_start)));
   }
   Lsn end = align8(cursor);
@@ -264,7 +303,7 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
   // Collect the record's bytes, page by page. The loop is skipped if the record is already complete and only its
   // padding (or, for XLOG_SWITCH, the rest of its segment) has not been fed yet. A page boundary in those bytes must
   // not be read as a continuation of the record.
-  while (!(in_record && total_len != 0 && record.size() == total_len)) {
+  while (!(in_record && total_len != 0 && consumed_len == total_len)) {
     HELIUM_ASSIGN(const bool on_page, read_page_header());
     if (!on_page) return std::nullopt;
     if (!in_record) {
@@ -286,7 +325,8 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
   return finish(record);
 }
 
-WalStreamDecoder::WalStreamDecoder(Lsn start, int pg_version) : impl_(std::make_unique<Impl>(start, pg_version)) {}
+WalStreamDecoder::WalStreamDecoder(Lsn start, int pg_version, LongRecords long_records)
+    : impl_(std::make_unique<Impl>(start, pg_version, long_records)) {}
 WalStreamDecoder::~WalStreamDecoder() = default;
 WalStreamDecoder::WalStreamDecoder(WalStreamDecoder&&) noexcept = default;
 WalStreamDecoder& WalStreamDecoder::operator=(WalStreamDecoder&&) noexcept = default;
@@ -303,6 +343,10 @@ void WalStreamDecoder::rewind() { impl_->rewind(); }
 ByteView WalStreamDecoder::unread_bytes() const {
   return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView();
 }
+uint32_t WalStreamDecoder::long_record_length() const {
+  return impl_->in_record && impl_->is_long && !impl_->cut ? impl_->total_len : 0;
+}
+
 Lsn WalStreamDecoder::fed_lsn() const { return impl_->cursor + impl_->rest().size(); }
 Lsn WalStreamDecoder::record_end_lsn() const { return impl_->record_end; }
 Lsn WalStreamDecoder::last_record_start() const { return impl_->last_start; }

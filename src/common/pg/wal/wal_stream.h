@@ -7,9 +7,9 @@
 // end_lsn is PostgreSQL's EndRecPtr and is aligned to 8 bytes. If a record ends exactly at the end of a page, end_lsn
 // is the start of the next page, before its header. After a switch it is the start of the next segment.
 //
-// Memory use is bounded by the longest record plus the bytes that were fed. Records of 1 GiB or more are rejected, as
-// PostgreSQL does (XLogRecordMaxSize). The class is not thread safe.
-// Source: PostgreSQL 15 xlogreader.c, xlog_internal.h, xlogrecord.h.
+// Memory use is bounded by the longest record that it keeps (LongRecords) plus the bytes that were fed. Records of 1
+// GiB or more are rejected, as PostgreSQL does (XLogRecordMaxSize). The class is not thread safe. Source: PostgreSQL 15
+// xlogreader.c, xlog_internal.h, xlogrecord.h.
 
 #pragma once
 
@@ -30,11 +30,18 @@ struct WalRecordView {
   ByteView bytes;
 };
 
+// What the decoder keeps of a long record (long_record.h). It verifies the checksum of the whole record in any case.
+enum class LongRecords {
+  kWhole,
+  kShortened,  // The result of shorten_record(), or else the whole record.
+  kHeaderOnly,
+};
+
 class WalStreamDecoder {
  public:
   // `start` is the end of a record (which may be the start of a page) or the start of a record. Pages of a major
   // version other than `pg_version` are rejected. If `pg_version` is 0, the first page determines the version.
-  explicit WalStreamDecoder(Lsn start, int pg_version = 0);
+  explicit WalStreamDecoder(Lsn start, int pg_version = 0, LongRecords long_records = LongRecords::kWhole);
   ~WalStreamDecoder();
   WalStreamDecoder(WalStreamDecoder&&) noexcept;
   WalStreamDecoder& operator=(WalStreamDecoder&&) noexcept;
@@ -55,6 +62,9 @@ class WalStreamDecoder {
   // Returns the fed bytes after record_end_lsn(), or an empty view if the decoder has already consumed some of them.
   // Valid until the next call.
   ByteView unread_bytes() const;
+  // Returns the length of the incomplete long record that the decoder is collecting as a whole, or 0 if there is none.
+  // It is known after the first kLongRecordBytes.
+  uint32_t long_record_length() const;
 
   Lsn fed_lsn() const;            // The position after the last byte fed.
   Lsn record_end_lsn() const;     // The end of the last record returned, or `start` if there is none yet.

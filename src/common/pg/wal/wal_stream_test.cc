@@ -1,6 +1,8 @@
 #include "common/pg/wal/wal_stream.h"
 
 #include "common/pg/testing.h"
+#include "common/pg/wal/long_record.h"
+#include "common/pg/wal/wal_record.h"
 
 namespace helium::pg {
 namespace {
@@ -308,6 +310,32 @@ TEST(WalStream, AnotherClustersSegmentIsRefused) {
   EXPECT_EQ(decode_all(decoder, wal, 1 << 20, &error).size(), 1u);
   ASSERT_TRUE(error);
   EXPECT_NE(error->message.find("system identifier"), std::string::npos) << error->message;
+}
+
+TEST(WalStream, LongRecordsAreCutAndStillChecked) {
+  StreamWriter writer(Lsn(0x1F00000 + 200));
+  for (const Rmgr rmgr : {Rmgr::kLogicalMsg, Rmgr::kHeap, Rmgr::kXact})
+    writer.append(kLongRecordBytes + 50'001, static_cast<uint8_t>(rmgr));
+  writer.append_torn(2 * kLongRecordBytes);
+  for (const LongRecords mode : {LongRecords::kShortened, LongRecords::kHeaderOnly}) {
+    WalStreamDecoder decoder(writer.start(), 15, mode);
+    const std::vector<WrittenRecord> found = decode_all(decoder, writer.wal(), 1001);
+    ASSERT_EQ(found.size(), 4u);
+    for (size_t i = 0; i < found.size(); ++i) {
+      EXPECT_EQ(found[i].end, writer.records()[i].end);
+      const bool is_cut = i < (mode == LongRecords::kShortened ? 2 : 3);
+      EXPECT_TRUE(is_cut ? found[i].bytes.size() < 2000 : found[i].bytes == writer.records()[i].bytes) << i;
+      EXPECT_TRUE(mode == LongRecords::kHeaderOnly || decode_record(found[i].bytes, 15)) << i;
+    }
+    for (const size_t at : {size_t{4}, size_t{5000}, kLongRecordBytes + 40'000}) {
+      Bytes damaged = writer.wal();
+      damaged[at] ^= std::byte{1};
+      WalStreamDecoder again(writer.start(), 15, mode);
+      std::optional<Error> error;
+      EXPECT_TRUE(decode_all(again, damaged, 1 << 17, &error).empty() && error && error->message.contains("checksum"))
+          << at;
+    }
+  }
 }
 
 }  // namespace
