@@ -10,6 +10,7 @@
 #include "common/pg/constants.h"
 #include "safekeeper/timeline/peer_follower.h"
 #include "safekeeper/timeline/publish_throttle.h"
+#include "safekeeper/server/lag_limit.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -550,6 +551,7 @@ size_t Safekeeper::run_housekeeping() {
   const ActivityTable::Snapshot activity = activity_.snapshot();
   Metrics::ResidencyStats residencies;
   residencies.evicted = activity.dormant_count;
+  std::map<TenantId, uint64_t> lags, disks;
   for (const TenantTimelineId& id : activity.to_visit) {
     const std::shared_ptr<Timeline> timeline = find(id);
     if (!timeline) {
@@ -559,17 +561,23 @@ size_t Safekeeper::run_housekeeping() {
     }
     const bool is_saved = timeline->wal().run_housekeeping();
     const RetentionInputs inputs = timeline->retention_inputs();
+    const uint64_t local_bytes_before = residencies.local_wal_bytes;
     add_to_residency_stats(inputs, residencies);
+    disks[id.tenant] += residencies.local_wal_bytes - local_bytes_before;
     if (!timeline->recovered()) continue;
     if (backup_) backup_->observe(timeline, inputs);
     const ActivityTable::Visit visit{.began_at = began_at,
                                      .view = timeline->view(),
                                      .has_writers = inputs.has_writers,
                                      .has_unsaved_state = !is_saved || (backup_ && backup_->has_backlog(id))};
+    const uint64_t lag = lag_bytes(visit.view, visit.view.flush_lsn);
+    lags[id.tenant] += lag_limit_bytes() > 0 ? std::min(lag, lag_limit_bytes()) : lag;
     // A timeline is published when it becomes dormant, because its batch may not have been due since the start.
     if (activity_.on_visit(id, visit)) schedule_publish(id);
   }
   metrics_.set_residency_stats(residencies);
+  tenant_lags_.update(lags);
+  tenant_disks_.update(disks);
   if (backup_) {
     backup_->on_all_observed(began_at);
     metrics_.set_recovery_point(backup_->max_lag(&activity.to_visit), !backup_->fence_reason().empty());

@@ -129,6 +129,8 @@ class Safekeeper {
   std::shared_ptr<void> datadir_lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
   Metrics metrics_;
   ActivityTable activity_;  // Has the same ids as timelines_.
+  // Only run_housekeeping() uses these two.
+  MeasuredResource tenant_lags_{Resource::kLagBytes}, tenant_disks_{Resource::kDiskBytes};
   std::unique_ptr<WalBackup> backup_;
   HostPort wal_address_, http_address_;
 

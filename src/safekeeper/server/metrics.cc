@@ -10,6 +10,7 @@
 #include <map>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -53,6 +54,14 @@ class PositionsRegistry : public prometheus::Registry {
         [](const Positions& t) { return t.uploaded_lsn.bytes(); });
     add("safekeeper_upload_lag_seconds", "Age of the timeline's oldest commit that is not in the object store, or 0",
         [](const Positions& t) { return std::chrono::duration<double>(t.upload_lag).count(); });
+    const char* const usage_help = "The use of each resource by its ten largest users";
+    all.push_back({"safekeeper_tenant_usage", usage_help, prometheus::MetricType::Gauge, {}});
+    all.push_back({"safekeeper_tenant_usage_total", usage_help, prometheus::MetricType::Counter, {}});
+    for (const ResourceUse& use : largest_users()) {
+      prometheus::ClientMetric& metric = all.end()[use.is_total ? -1 : -2].metric.emplace_back();
+      metric.label = {{"resource", use.resource}, {"tenant_id", to_string(use.tenant)}};
+      metric.counter.value = metric.gauge.value = static_cast<double>(use.amount);
+    }
     prometheus::ClientMetric hidden;
     hidden.gauge.value = static_cast<double>(count - timelines.size());
     all.push_back({"safekeeper_timelines_not_shown",

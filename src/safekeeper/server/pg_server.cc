@@ -26,12 +26,14 @@ constexpr std::string_view kNoSlotNeededHint =
 // Handles one connection's startup and commands. Streams are handled by sessions.h.
 class Connection {
  public:
-  Connection(Safekeeper& safekeeper, std::shared_ptr<walclient::PgSocket> socket)
-      : safekeeper_(safekeeper), socket_(std::move(socket)) {}
+  Connection(Safekeeper& safekeeper, std::shared_ptr<walclient::PgSocket> socket,
+             std::function<size_t()> free_connections)
+      : safekeeper_(safekeeper), socket_(std::move(socket)), free_connections_(std::move(free_connections)) {}
 
   Status run() {
     HELIUM_TRY(auth::accept_client(socket_->channel(), kStartupTimeout));
     HELIUM_TRY(run_startup());
+    const AccountScope scope(*account_);
     while (true) {
       HELIUM_ASSIGN(const auto message, socket_->receive(std::nullopt));
       switch (message->type) {
@@ -58,6 +60,7 @@ class Connection {
       }
       HELIUM_TRY(read_parameters(packet->parameters));
       HELIUM_TRY(authenticate());
+      HELIUM_TRY(reserve_connection());
       return send_ready();
     }
   }
@@ -88,6 +91,16 @@ class Connection {
     token_watch_.emplace(caller_, [this] { socket_->shutdown(); });
     socket_->set_payload_max(wire::kMaxAppendBytes + 17 * 1024 * 1024);
     return {};
+  }
+
+  // Pageservers and peers do not count, because the project's WAL could not be removed without them.
+  Status reserve_connection() {
+    account_ = TenantAccount::of(timeline_id_ ? timeline_id_->tenant : TenantId());
+    if (caller_.claims && caller_.authorize(auth::Action::kFeedWal, timeline_id_)) return {};
+    reservation_ = account_->reserve_connection(free_connections_());
+    return reservation_ ? Status()
+                        : send_error("FATAL", "53300", "the project has its full share of the safekeeper's connections",
+                                     "Stop some of its endpoints or standbys.");
   }
 
   Status require_permission(auth::Action action) {
@@ -350,6 +363,9 @@ class Connection {
 
   Safekeeper& safekeeper_;
   const std::shared_ptr<walclient::PgSocket> socket_;
+  const std::function<size_t()> free_connections_;
+  std::shared_ptr<TenantAccount> account_;
+  std::shared_ptr<void> reservation_;
   auth::Caller caller_;
   wire::TermRange owned_terms_;
   std::optional<auth::TokenWatch> token_watch_;
@@ -418,7 +434,11 @@ void PgServer::accept_loop() {
 
 void PgServer::serve(uint64_t connection_id, std::shared_ptr<walclient::PgSocket> socket) {
   safekeeper_.metrics().add_connection(1);
-  const Status ended = Connection(safekeeper_, std::move(socket)).run();
+  const auto free_connections = [this] {
+    const MutexLock lock(mutex_);
+    return kMaxConnections - connections_.size();
+  };
+  const Status ended = Connection(safekeeper_, std::move(socket), free_connections).run();
   if (!ended && ended.error().code != ErrorCode::kClosed) {
     log::info("connection ended", {{"error", ended.error()}});
   }

@@ -10,6 +10,7 @@
 #include "common/base/threads/thread.h"
 #include "safekeeper/consensus/membership_inquiry.h"
 #include "safekeeper/server/sessions.h"
+#include "safekeeper/server/lag_limit.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -125,6 +126,8 @@ class PushSession {
     delay_for_backup(append);
     delay_if_lagging(append);
     if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
+    timeline_.account().add(Resource::kWalBytes, append.wal.size());
+    AccountScope::count_step();
     const MutexLock lock(mutex_);
     ack_due_ = ack_due_ || append.reply_requested;
     unacknowledged_bytes_ += append.wal.size();
@@ -141,21 +144,24 @@ class PushSession {
   // The delay comes before the write, so that reconnecting does not avoid it.
   void delay_if_lagging(const wire::Append& append) {
     if (lag_limit_bytes_ == 0 || append.start_lsn < undelayed_end_lsn_) return;
-    const TimelineView view = timeline_.view();
-    undelayed_end_lsn_ = (view.remote_consistent_lsn.is_valid() ? view.remote_consistent_lsn
-                                                                : std::max(view.start_lsn, view.local_start_lsn)) +
-                         lag_limit_bytes_;
-    if (append.start_lsn < undelayed_end_lsn_) return;
+    TenantAccount& account = timeline_.account();
+    const uint64_t lag = lag_bytes(timeline_.view(), append.start_lsn);
+    if (const uint64_t allowed = allowed_lag_bytes(lag_limit_bytes_, account.used(Resource::kLagBytes));
+        lag < allowed) {
+      undelayed_end_lsn_ = append.start_lsn + std::min<uint64_t>(allowed - lag, wire::kMaxAppendBytes);
+      return;
+    }
     if (!std::exchange(has_logged_delay_, true))
       log::info("delaying WAL because the timeline exceeds the lag limit", {{"timeline", to_string(timeline_.id())}});
-    const MutexLock lock(timeline_.lag_delay_mutex());
+    account.add(Resource::kDelayMicroseconds, append.wal.size());
+    const MutexLock lock(account.rate_limit_mutex());
     std::this_thread::sleep_for(std::chrono::microseconds(append.wal.size()));
   }
 
   void delay_for_backup(const wire::Append& append) {
     const std::chrono::microseconds delay = timeline_.backup_delay().load() * std::ssize(append.wal) / (1 << 20);
     if (delay.count() == 0) return;
-    const MutexLock lock(timeline_.lag_delay_mutex());
+    const MutexLock lock(timeline_.account().rate_limit_mutex());
     std::this_thread::sleep_for(delay);
   }
 

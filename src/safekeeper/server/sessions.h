@@ -22,8 +22,8 @@ namespace helium::safekeeper {
 const char* sqlstate(ErrorCode code);
 
 // Serves START_WAL_PUSH. Handles a proposer's messages until it disconnects, is refused, or is fenced by a later term.
-// WAL that is more than `lag_limit_bytes` ahead of what a pageserver has made durable is accepted only slowly, because
-// a hostile compute ignores backpressure. 0 means no limit.
+// WAL that lags by more than `lag_limit_bytes` is accepted only slowly (lag_limit.h). Votes are never delayed. 0 means
+// no limit.
 Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline,
                 const wire::TermRange& owned_terms, uint64_t lag_limit_bytes);
 

@@ -28,6 +28,7 @@
 #include "safekeeper/timeline/timeline_state.h"
 #include "safekeeper/timeline/timeline_wal.h"
 #include "safekeeper/timeline/wal_evictor.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::safekeeper {
 
@@ -52,9 +53,9 @@ class Timeline {
   AcceptorHost& acceptor() { return acceptor_; }
   WalEvictor& evictor() { return evictor_; }
   TimelineWal& wal() { return wal_; }
-  Mutex& lag_delay_mutex() { return lag_delay_mutex_; }
   // The delay for each megabyte of appended WAL (backup_throttle.h). WalBackup sets it, and run_push() applies it.
   std::atomic<std::chrono::microseconds>& backup_delay() { return backup_delay_; }
+  TenantAccount& account() const { return *account_; }
   TimelineListeners& listeners() { return listeners_; }
   const TimelineListeners& listeners() const { return listeners_; }
 
@@ -101,8 +102,8 @@ class Timeline {
   // Each member refers to earlier ones, so the order matters.
   const TimelineContext context_;
   TimelineListeners listeners_;
-  Mutex lag_delay_mutex_;  // Serializes the delays of run_push(), so that more connections do not shorten them.
   std::atomic<std::chrono::microseconds> backup_delay_{};
+  const std::shared_ptr<TenantAccount> account_ = TenantAccount::of(context_.id().tenant);
   TimelineState state_;
   ControlFileWriter control_file_;
   TimelineWal wal_;

@@ -80,7 +80,7 @@ Result<std::unique_ptr<WalStorage>> WalStorage::open(std::shared_ptr<Disk> disk,
                                                      const Recovery& recovery) {
   std::unique_ptr<WalStorage> storage(new WalStorage(std::move(disk), dir, recovery.verify_lsn, recovery.pg_version));
   if (recovery.is_exact) {
-    storage->decoder_ = pg::WalStreamDecoder(recovery.flushed_lsn, recovery.pg_version);
+    storage->decoder_ = pg::WalStreamDecoder(recovery.flushed_lsn, recovery.pg_version, pg::LongRecords::kHeaderOnly);
     storage->end_of_bytes_ = recovery.flushed_lsn;
     storage->verify_lsn_ = recovery.verify_lsn;
   } else {
@@ -284,7 +284,7 @@ Status WalStorage::truncate(Lsn to) {
   ++truncations_;
   const std::optional<Lsn> dirty_end = dirty_end_;
   if (to < record_end()) {
-    decoder_ = pg::WalStreamDecoder(to, pg_version_);
+    decoder_ = pg::WalStreamDecoder(to, pg_version_, pg::LongRecords::kHeaderOnly);
     verify_lsn_ = std::min(verify_lsn(), to);
   }
   drop_tail();

@@ -104,7 +104,10 @@ class WalStorage {
 
  private:
   WalStorage(std::shared_ptr<Disk> disk, std::filesystem::path dir, Lsn verify_lsn, int pg_version)
-      : disk_(std::move(disk)), dir_(std::move(dir)), pg_version_(pg_version), decoder_(verify_lsn, pg_version) {}
+      : disk_(std::move(disk)),
+        dir_(std::move(dir)),
+        pg_version_(pg_version),
+        decoder_(verify_lsn, pg_version, pg::LongRecords::kHeaderOnly) {}
   Status recover(const Recovery& recovery);
   Status sync_recovered(Lsn flushed_lsn);
   Status remove_segments_after(uint64_t segno);
