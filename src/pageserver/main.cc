@@ -127,6 +127,7 @@ Status set_storage_options(const Arguments& arguments, Marker::Options marker, T
   options.store.version_cache = std::make_shared<layer::VersionCache>(machine.version_cache_bytes());
   const auto size_or = [](const std::string& text, uint64_t bytes) { return text.empty() ? bytes : parse_size(text); };
   HELIUM_ASSIGN(options.memory_bytes, size_or(arguments.memory_budget, machine.ingest_bytes()));
+  options.timeline.limits = StepLimits::for_budget(options.memory_bytes);
   HELIUM_ASSIGN(const uint64_t job_bytes, size_or(arguments.job_budget, machine.job_bytes_per_second()));
   if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
   if (arguments.disk_reserve_bytes > 0)

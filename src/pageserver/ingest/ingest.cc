@@ -4,6 +4,8 @@
 #include "pageserver/format.h"
 #include "common/redo/side_effects.h"
 #include "pageserver/changes/new_tuples.h"
+#include <bit>
+#include "common/pg/wal/long_record.h"
 
 namespace helium::pageserver {
 
@@ -98,6 +100,13 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
                             view.start_lsn, record.prev_lsn, state_.last_record_start));
   const std::tuple last_commit{commit_lsn_, commit_time_, source_batch_};
   auto applied = apply({record, view}, store_position);
+  last_version_count_ = writer_.puts().size();
+  // Free the memory of a large record now, because the next record may never come.
+  if (last_version_count_ > RelSizes::kMaxEntries || view.bytes.size() > pg::kLongRecordBytes) {
+    writer_ = {};
+    rel_sizes_.reset();
+    slru_sizes_.reset();
+  }
   if (!applied) {
     std::tie(commit_lsn_, commit_time_, source_batch_) = last_commit;
     roll_back();
@@ -113,9 +122,18 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
 Status Ingest::put_hot_images(const pg::DecodedRecord& record, Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count_puts(writer_.puts())) {
     if (key.kind() == layer::KeyKind::kRelBlock && moves_row_into(record, key.blkno())) continue;
+    // Each attempt reads all records of a failing page, so the distance between attempts doubles.
+    if (const auto missed = missed_images_.find(key);
+        missed != missed_images_.end() && !std::has_single_bit(++missed->second))
+      continue;
     // Readers are waiting for the WAL that is being ingested, so do not delay it with reads from the object store.
     const layer::ReadTierLimit limit(layer::ReadTier::kDisk);
     const auto page = reader_.reconstruct_page(key, lsn);
+    if (missed_images_.size() > 1024) missed_images_.clear();
+    if (!page && !is_retryable(page.error()))
+      missed_images_.emplace(key, 1);
+    else
+      missed_images_.erase(key);
     // Skip a page that cannot be reconstructed now. Either its redo fails anyway, or it needs the object store and the
     // next flush creates its image.
     if (!page) continue;
@@ -123,6 +141,25 @@ Status Ingest::put_hot_images(const pg::DecodedRecord& record, Lsn lsn) {
     HELIUM_TRY(store_->writer().write(lsn, {&image, 1}));
   }
   return {};
+}
+
+bool Ingest::lists_files(ByteView record) {
+  const uint8_t op = load<uint8_t>(&record[16]) & 0xF0;
+  switch (static_cast<pg::Rmgr>(record[17])) {
+    case pg::Rmgr::kDbase:
+    case pg::Rmgr::kTblspc: return true;
+    case pg::Rmgr::kClog:
+    case pg::Rmgr::kCommitTs: return op == redo::kSlruTruncate;
+    case pg::Rmgr::kMultixact: return op == redo::kMultixactTruncateId;
+    case pg::Rmgr::kXlog: return op == redo::kXlogParameterChange;
+    default: return false;
+  }
+}
+
+Status Ingest::check_changed_files() const {
+  const size_t files = rel_sizes_.changed_count() + writer_.puts().size();
+  if (files <= reader_.limits().files()) return {};
+  return exceeds_memory_budget(fmt::format("the record changes at least {} files", files));
 }
 
 // Discards the in-memory changes of a failed record. The store still has the earlier state, because nothing was
@@ -155,6 +192,12 @@ Status Ingest::apply(const RecordContext& context, bool store_position) {
   }
   rel_sizes_.flush(writer_);
   if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
+  // A reader loads each record of a page as a whole. PostgreSQL's long records are shortened or divided by now.
+  const auto is_long = [](const layer::Put& put) {
+    return put.key.is_block() && put.bytes.size() > pg::kLongRecordBytes;
+  };
+  if (context.view.bytes.size() > pg::kLongRecordBytes && std::ranges::any_of(writer_.puts(), is_long))
+    return fail(ErrorCode::kCorrupt, "the record is too long for a change of a page");
   HELIUM_TRY(writer_.write(*store_, context.view.end_lsn));
   HELIUM_TRY(put_hot_images(context.record, context.view.end_lsn));
   store_->writer().settle(context.view.end_lsn);

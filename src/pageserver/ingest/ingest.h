@@ -19,7 +19,7 @@
 // other pages are unaffected.
 //
 // ingest() returns kCorrupt if the record cannot be decoded or does not follow the previous one, kRedo if its contents
-// are malformed, or an error of the store. Not thread safe.
+// are malformed, kInvalid if it exceeds StepLimits, or an error of the store. Not thread safe.
 
 #pragma once
 
@@ -72,7 +72,10 @@ class Ingest {
   IngestState& mutable_state() { return state_; }
   WalPosition position() const;
   // Returns the number of key versions that the last record has written.
-  size_t last_version_count() const { return writer_.puts().size(); }
+  size_t last_version_count() const { return last_version_count_; }
+  // Returns true if the record's memory and number of versions depend on the number of the branch's files instead of on
+  // its length.
+  static bool lists_files(ByteView record);
 
   // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
   // rejected. The call clears the value.
@@ -100,6 +103,8 @@ class Ingest {
   Status apply(const RecordContext& context, bool store_position);
   Status put_hot_images(const pg::DecodedRecord& record, Lsn lsn);
   void roll_back();
+  // Fails if the current record has changed more files than StepLimits allows.
+  Status check_changed_files() const;
 
   // Defined in ingest_blocks.cc:
   Status put_blocks(const RecordContext& context);
@@ -168,6 +173,9 @@ class Ingest {
   RecordWriter writer_;
   std::vector<uint64_t> prefetch_hashes_;  // The key hashes that prefetch() prefetches.
   HotPages hot_pages_;
+  // For pages whose redo fails, how often an image has been due since then.
+  std::map<layer::Key, uint64_t> missed_images_;
+  size_t last_version_count_ = 0;
   // Caches the progress (remote LSN) of each replication origin, by origin id. An empty value means that the origin
   // does not exist.
   std::map<uint16_t, std::optional<Lsn>> origins_;

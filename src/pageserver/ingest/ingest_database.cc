@@ -51,6 +51,7 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
   for (const PageReader::RelFork& fork : source) {
     const pg::RelTag target{to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum};
     rel_sizes_.set_created_or_truncated(target, copier.copy(fork, target));
+    HELIUM_TRY(check_changed_files());
   }
   return {};
 }
@@ -62,7 +63,7 @@ Status Ingest::drop_database(uint32_t spcnode, uint32_t dbnode) {
     HELIUM_ASSIGN(const auto existing, store_->reader().get_latest(key, Lsn::max()));
     if (existing && existing->kind != layer::ValueKind::kTombstone) writer_.put_tombstone(key);
   }
-  return {};
+  return check_changed_files();
 }
 
 // A tablespace is stored as the directory key (spcnode, 0), with its path as the value.

@@ -37,7 +37,7 @@ Status Ingest::on_smgr(const RecordContext& context) {
 Status Ingest::drop_rel(const pg::RelTag& any_fork) {
   for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kFsm, pg::Fork::kVm, pg::Fork::kInit})
     HELIUM_TRY(rel_sizes_.drop_if_exists(with_fork(any_fork, fork)));
-  return {};
+  return check_changed_files();
 }
 
 }  // namespace helium::pageserver

@@ -30,7 +30,7 @@ Result<bool> query_record_end(const HostPort& safekeeper, const TenantTimelineId
   HELIUM_ASSIGN(
       const std::unique_ptr<WalFeed> feed,
       WalFeed::connect(safekeeper, timeline, lsn, std::min<Timeout>(remaining_time(), std::chrono::seconds(2))));
-  pg::WalStreamDecoder decoder(lsn, pg_version);
+  pg::WalStreamDecoder decoder(lsn, pg_version, pg::LongRecords::kHeaderOnly);
   while (true) {
     HELIUM_ASSIGN(const auto event, feed->next(remaining_time()));
     if (const auto* wal = std::get_if<WalFeed::Wal>(&event)) {

@@ -17,8 +17,8 @@ void RelSizes::start_record(Lsn at) {
 }
 
 void RelSizes::reset() {
-  forks_.clear();
-  changed_.clear();
+  forks_ = {};
+  changed_ = std::vector<pg::RelTag>();
 }
 
 Result<std::optional<RelSizeValue>> RelSizes::get(const pg::RelTag& rel) {

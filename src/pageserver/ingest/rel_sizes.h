@@ -58,6 +58,7 @@ class RelSizes {
 
   // Adds to `writer` the new size of each fork that the current record changed.
   void flush(RecordWriter& writer);
+  size_t changed_count() const { return changed_.size(); }  // The number of forks that flush() would add.
 
  private:
   struct Hash {

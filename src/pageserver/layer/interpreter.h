@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "pageserver/layer/compaction/retention.h"
+#include <memory>
 
 namespace helium::layer {
 
@@ -28,6 +29,9 @@ class LiveBlocks {
   size_t forks() const { return runs_.size(); }  // returns the number of forks and segments that have blocks
   // Replaces the blocks of one fork or segment, whose possible keys are `fork`, by those that `source` has there.
   void replace(const KeyRange& fork, const LiveBlocks& source);
+
+  uint64_t memory_bytes() const { return runs_.size() * sizeof(KeyRange); }
+  std::shared_ptr<void> reservation;  // keeps memory_bytes() in the tenant's account; may be null
 
  private:
   std::vector<KeyRange> runs_;

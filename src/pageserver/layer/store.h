@@ -128,6 +128,7 @@ class TimelineStore {
 
   // --- properties ---
 
+  TenantAccount& account() const { return *options_.account; }
   const TimelineId& timeline_id() const { return timeline_id_; }
   Lsn start_lsn() const { return start_lsn_; }  // where the timeline's own WAL starts
   // Returns where the timeline's own history starts. That is before start_lsn() if the timeline is a branch that was

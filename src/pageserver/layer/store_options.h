@@ -9,6 +9,7 @@
 #include <memory>
 
 #include "pageserver/layer/compaction/retention.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium {
 class Disk;  // common/io/disk.h
@@ -77,6 +78,7 @@ struct StoreOptions {
   std::shared_ptr<DiskBudget> disk_budget;
   std::shared_ptr<RateLimiter> job_rate_limiter;  // limits the write rate of compaction jobs; null means no limit
   std::shared_ptr<StoreCounters> counters;
+  std::shared_ptr<TenantAccount> account = TenantAccount::of({});  // the tenant to which background work is charged
   std::function<UnixSeconds()> clock;
   std::function<uint64_t()> random;
   // If null, there is no background work. Only flush_and_wait(), run_job() and upload() make progress.

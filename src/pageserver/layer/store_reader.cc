@@ -128,6 +128,7 @@ Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQ
   for (const BlockQuery& block : blocks) {
     CHECK(block.key.is_block());
     keys.emplace_back(block.key, block.after).found.reserve(4);
+    keys.back().bytes_left = kVersionBytesMin * (blocks.size() > 1 ? kBatchedVersionsMax : kLoadedVersionsMax);
   }
   const Caching caching =
       std::ranges::all_of(blocks, &BlockQuery::is_sequential_scan) ? Caching::kBypass : Caching::kInsert;
@@ -136,6 +137,7 @@ Result<std::vector<BlockHistory>> StoreReader::get_blocks(std::span<const BlockQ
   std::vector<BlockHistory> histories;
   histories.reserve(keys.size());
   for (KeyRead& key : keys) {
+    if (key.is_deferred) key.status = fail(ErrorCode::kInternal, "the block has too many versions for one read");
     const bool is_cached = finish_from_cache(*options_.version_cache, ticket, key);
     const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
     if (key.status)
@@ -177,7 +179,10 @@ Result<std::optional<Version>> StoreReader::get_latest(const Key& key, Lsn at) c
 
 Result<std::vector<Version>> StoreReader::read_uncached(const VersionQuery& query) const {
   KeyRead key_read(query.key, query.after);
+  key_read.bytes_left = 64 << 20;
   HELIUM_TRY(read({&key_read, 1}, query.at, query.until, false));
+  if (key_read.bytes_left < 0)
+    return fail(ErrorCode::kInvalid, to_string(query.key) + " has too many versions to load them together");
   HELIUM_TRY(key_read.status);
   return std::move(key_read.found);
 }
@@ -188,6 +193,43 @@ Result<std::vector<Version>> StoreReader::get_versions(const Key& key, Lsn at) c
 
 Result<std::vector<Version>> StoreReader::list_versions(const Key& key, Lsn after, Lsn at) const {
   return read_uncached({key, at, after, Until::kAll});
+}
+
+// The first pass finds the pieces, newest first, and the second one reads them again in the other order. A flush or job
+// removes a version only in favour of a later image. That changes the same or a later piece, so the second pass notices
+// it.
+Status StoreReader::for_each_version(const Key& key, Lsn after, Lsn at,
+                                     const std::function<Status(const Version&)>& visit) const {
+  struct Piece {
+    Lsn upto, oldest_lsn;
+    size_t count;
+    bool has_older;
+    bool operator==(const Piece&) const = default;
+  };
+  std::vector<Version> versions;
+  const auto load_piece = [&](Lsn upto) -> Result<Piece> {
+    KeyRead piece(key, after);
+    piece.upto = upto;
+    piece.bytes_left = kVersionBytesMin * kLoadedVersionsMax;
+    HELIUM_TRY(read({&piece, 1}, at, Until::kWillInit, false));
+    HELIUM_TRY(piece.status);
+    versions = std::move(piece.found);
+    return Piece{upto, versions.empty() ? Lsn() : versions.back().lsn, versions.size(), piece.is_deferred};
+  };
+  std::vector<Piece> pieces;
+  while (pieces.empty() || pieces.back().has_older) {
+    HELIUM_ASSIGN(const Piece piece, load_piece(pieces.empty() ? at : Lsn(pieces.back().oldest_lsn.bytes() - 1)));
+    pieces.push_back(piece);
+  }
+  Status visited;  // An error counts only if the remaining pieces are unchanged too.
+  while (true) {
+    for (auto version = versions.rbegin(); visited && version != versions.rend(); ++version) visited = visit(*version);
+    pieces.pop_back();
+    if (pieces.empty()) return visited;
+    HELIUM_ASSIGN(const Piece again, load_piece(pieces.back().upto));
+    if (again != pieces.back())
+      return fail(ErrorCode::kUnavailable, "the versions of " + to_string(key) + " were compacted during the read");
+  }
 }
 
 }  // namespace helium::layer

@@ -45,12 +45,15 @@ struct BlockHistory {
   Key key;
   Result<std::vector<Version>> versions;
   CacheTicket ticket;
-  bool is_deferred = false;  // If true, `versions` holds an error, and the caller should read this block on its own.
+  // If true, `versions` holds an error. The caller should read this block on its own, and then with for_each_version().
+  bool is_deferred = false;
 };
 
 // The maximum number of versions of a block that is read together with other blocks. Pages that fail redo get no
 // images, so nothing else limits the number of their records.
 inline constexpr size_t kBatchedVersionsMax = 512;
+// The same for a block that is read on its own. Large versions count several times (kVersionBytesMin).
+inline constexpr size_t kLoadedVersionsMax = 8192;
 
 // Selects the keys that have a version with after < lsn <= at.
 struct ChangeQuery {
@@ -71,13 +74,18 @@ class StoreReader {
   // Returns the key's versions, newest first, down to and including the first version with will_init. The result is
   // empty if the key has no version <= at. The last version lacks will_init only if the history begins with a record
   // that has no base image. Tombstones and zero pages count as versions with will_init.
+  // Fails with kInvalid if they need more than 64 MB.
   Result<std::vector<Version>> get_versions(const Key& key, Lsn at) const;
+  // Visits the same versions, as far as they are after `after`, oldest first. It takes any number of them, and loads
+  // kLoadedVersionsMax at a time. Errors: the first one of `visit`, and kUnavailable if a flush or job has replaced
+  // some of the versions meanwhile.
+  Status for_each_version(const Key& key, Lsn after, Lsn at, const std::function<Status(const Version&)>& visit) const;
 
   // Like get_versions(), but for many blocks, preferably in ascending order. It takes one snapshot of each timeline,
   // visits each file once, and combines disk reads. A page in the version cache is returned as one image instead of the
   // versions that it was built from.
-  // A retryable error (is_retryable()) fails the whole call. Any other error affects only its block. If several blocks
-  // are read, a block with too many versions is deferred (BlockHistory::is_deferred).
+  // A retryable error (is_retryable()) fails the whole call. Any other error affects only its block. A block with too
+  // many versions is deferred (BlockHistory::is_deferred).
   Result<std::vector<BlockHistory>> get_blocks(std::span<const BlockQuery> blocks, Lsn at) const;
   // Puts the page that was reconstructed from `history` into the version cache. `page` must not keep a larger buffer
   // alive.
@@ -87,7 +95,7 @@ class StoreReader {
   Result<std::optional<Version>> get_latest(const Key& key, Lsn at) const;
 
   // Returns all versions with after < lsn <= at, newest first, regardless of will_init. It includes the ancestors and
-  // stops at the first image layer. The size of the result is not bounded.
+  // stops at the first image layer. It has the limit of get_versions().
   Result<std::vector<Version>> list_versions(const Key& key, Lsn after, Lsn at) const;
 
   // Calls `visit` for each key in the range, in ascending order, with its newest version <= at. For a block key, that

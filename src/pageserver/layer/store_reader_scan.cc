@@ -62,37 +62,51 @@ class MemScanCursor final : public ScanCursor {
 class FileScanCursor final : public ScanCursor {
  public:
   FileScanCursor(std::shared_ptr<const LayerFile> layer, Key end, Lsn floor_lsn, Lsn max_lsn)
-      : cursor_(std::move(layer)), end_(end), floor_lsn_(floor_lsn), max_lsn_(max_lsn) {}
+      : layer_(std::move(layer)), end_(end), floor_lsn_(floor_lsn), max_lsn_(max_lsn) {}
 
   Status start(const Key& from) override {
-    HELIUM_TRY(cursor_.seek({from, Lsn()}));
+    HELIUM_TRY(cursor_.emplace(layer_).seek({from, Lsn()}));
     return find_visible_key();
   }
-  Status advance() override { return find_visible_key(); }
-  Result<Version> version() const override { return Version{lsn, kind, will_init_, value_}; }
+  Status advance() override { return cursor_ ? find_visible_key() : start(key.next()); }
+  Result<Version> version() const override {
+    if (cursor_) return Version{lsn, kind, will_init_, value_};
+    LayerCursor again(layer_);
+    HELIUM_TRY(again.seek({key, lsn}));
+    if (!again.valid()) return fail(ErrorCode::kCorrupt, "the index of a layer file lacks " + to_string(key));
+    HELIUM_ASSIGN(SharedBytes value, again.value());
+    return Version{lsn, kind, will_init_, std::move(value)};
+  }
 
  private:
   // Consumes all entries of the cursor's key, and leaves the cursor after them.
   Status find_visible_key() {
     valid = false;
-    while (!valid && cursor_.valid() && cursor_.entry().position.key < end_) {
-      key = cursor_.entry().position.key;
-      while (cursor_.valid() && cursor_.entry().position.key == key) {
-        const EntryView& entry = cursor_.entry();
+    while (!valid && cursor_->valid() && cursor_->entry().position.key < end_) {
+      key = cursor_->entry().position.key;
+      while (cursor_->valid() && cursor_->entry().position.key == key) {
+        const EntryView& entry = cursor_->entry();
         if (floor_lsn_ < entry.position.lsn && entry.position.lsn <= max_lsn_) {
           valid = true;
           lsn = entry.position.lsn;
           kind = entry.kind;
           will_init_ = entry.will_init;
-          HELIUM_ASSIGN(value_, cursor_.value());
+          HELIUM_ASSIGN(value_, cursor_->value());
         }
-        HELIUM_TRY(cursor_.next());
+        HELIUM_TRY(cursor_->next());
       }
+    }
+    // A scan can have any number of cursors, so none keeps a large value in memory while it waits.
+    constexpr size_t kLargeValueBytes = 512 << 10;
+    if (value_.size() > kLargeValueBytes || (cursor_->valid() && cursor_->entry().value_size > kLargeValueBytes)) {
+      cursor_.reset();
+      value_ = {};
     }
     return {};
   }
 
-  LayerCursor cursor_;
+  const std::shared_ptr<const LayerFile> layer_;
+  std::optional<LayerCursor> cursor_;
   const Key end_;
   const Lsn floor_lsn_, max_lsn_;
   bool will_init_ = true;

@@ -34,8 +34,8 @@ StoreWriter::StoreWriter(StoreState& state, const StoreOptions& options, const s
       open_layer_(state.snapshot()->open.get()),
       frozen_lsn_(state.map()->index.disk_consistent_lsn),
       queued_metadata_(state.map()->index.metadata),
-      flush_task_(options.scheduler ? &options.scheduler->flushes : nullptr, state.map()->index.timeline_id,
-                  [this] { return flush_step(); }) {}
+      flush_task_(options.scheduler ? &options.scheduler->flushes : nullptr, options.account,
+                  state.map()->index.timeline_id, [this] { return flush_step(); }) {}
 
 void StoreWriter::stop() {
   {

@@ -19,6 +19,7 @@ using layer::ValueKind;
 using layer::Version;
 
 constexpr size_t kScanRequestBlocks = 24, kScanForkBlocks = 4096;
+constexpr size_t kLoadedCopiesMax = 16;
 
 SharedBytes zero_page() {
   static const SharedBytes page = SharedBytes::copy_of(Bytes(pg::kBlockSize));
@@ -51,8 +52,9 @@ Result<SharedBytes> base_page(std::span<const Version> versions,
 
 }  // namespace
 
-PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics)
-    : store_(std::move(store)), pg_version_(pg_version), metrics_(std::move(metrics)) {}
+PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics,
+                       StepLimits limits)
+    : store_(std::move(store)), pg_version_(pg_version), metrics_(std::move(metrics)), limits_(limits) {}
 
 Result<std::optional<RelSizeValue>> PageReader::rel_size(const pg::RelTag& rel, Lsn at) const {
   HELIUM_ASSIGN(const auto version, store_->reader().get_latest(Key::rel_size(rel), at));
@@ -134,7 +136,7 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
     Result<SharedBytes> page;
     if (blknos[i] >= size.nblocks) {
       page = fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
-    } else if (histories[next].is_deferred) {
+    } else if (histories[next].is_deferred && queries.size() > 1) {
       HELIUM_ASSIGN(const auto single_history, store_->reader().get_blocks({&queries[next++], 1}, options.at));
       page = reconstruct(single_history.front(), floors[i], options);
     } else {
@@ -157,7 +159,11 @@ PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const 
 Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
                                                  ReadOptions options) const {
   // The block's versions in each database along the chain of copies that changed it, newest copy first.
-  std::vector<layer::BlockHistory> histories;
+  struct Link {
+    layer::BlockHistory history;
+    Lsn after, at;
+  };
+  std::vector<Link> links;
   HistoryFloor floor;
   while (true) {
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
@@ -175,15 +181,21 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
     const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, options.reads_cache, options.is_scan};
     HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->reader().get_blocks({&query, 1}, options.at));
     const Result<std::vector<Version>>& versions = found.front().versions;
-    if (!versions) return fail(versions.error());
-    const bool is_last = !floor.is_copy || (!versions->empty() && versions->back().will_init);
-    if (is_last || !versions->empty()) histories.push_back(std::move(found.front()));
+    if (!versions && !found.front().is_deferred) return fail(versions.error());
+    const bool is_last = !floor.is_copy || (versions && !versions->empty() && versions->back().will_init);
+    if (is_last || !versions || !versions->empty()) {
+      // In a long chain of copies, the versions are read again later, so that they are not all in memory together.
+      if (links.size() >= kLoadedCopiesMax) found.front() = {.key = query.key, .is_deferred = true};
+      links.push_back({std::move(found.front()), floor.after_lsn, options.at});
+    }
     if (is_last) break;
     from = *size->copied_from;
   }
   SharedBytes page;
-  for (auto history = histories.rbegin(); history != histories.rend(); ++history) {
-    HELIUM_ASSIGN(page, reconstruct(*history, floor, options));
+  for (auto link = links.rbegin(); link != links.rend(); ++link) {
+    floor.after_lsn = link->after;
+    options.at = link->at;
+    HELIUM_ASSIGN(page, reconstruct(link->history, floor, options));
     floor.base = [page]() -> Result<SharedBytes> { return page; };
   }
   return page;
@@ -225,6 +237,7 @@ Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, u
 
 Result<SharedBytes> PageReader::reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor,
                                             const ReadOptions& options) const {
+  if (history.is_deferred) return reconstruct_in_pieces(history.key, floor, options.at);
   if (!history.versions) return fail(history.versions.error());
   std::span<const Version> records = *history.versions;
   HELIUM_ASSIGN(SharedBytes base, base_page(records, floor.base));
@@ -238,6 +251,19 @@ Result<SharedBytes> PageReader::reconstruct(const layer::BlockHistory& history, 
   SharedBytes reconstructed(page, *page);
   if (fills_cache) store_->reader().cache_page(history, reconstructed);
   return reconstructed;
+}
+
+Result<SharedBytes> PageReader::reconstruct_in_pieces(const Key& key, const HistoryFloor& floor, Lsn at) const {
+  Bytes page;
+  const auto apply = [&](const Version& version) -> Status {
+    if (page.empty()) {
+      HELIUM_ASSIGN(const SharedBytes base, base_page({&version, 1}, floor.base));
+      page = base.to_bytes();
+    }
+    return version.kind == ValueKind::kRecord ? replay(key, {&version, 1}, page) : Status();
+  };
+  HELIUM_TRY(store_->reader().for_each_version(key, floor.after_lsn, at, apply));
+  return page.empty() ? base_page({}, floor.base) : SharedBytes::copy_of(page);
 }
 
 // Applies `records`, which are ordered newest first, to `page`.
@@ -322,6 +348,12 @@ Result<std::vector<PageReader::RelFork>> PageReader::list_all_rels(Lsn at) const
 
 Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& sizes, Lsn at) const {
   std::vector<RelFork> rels;
+  HELIUM_TRY(for_each_rel(at, [&](const RelFork& fork) { rels.push_back(fork); }, sizes));
+  return rels;
+}
+
+Status PageReader::for_each_rel(Lsn at, const std::function<void(const RelFork&)>& visit, const KeyRange& sizes) const {
+  uint64_t count = 0;
   Status decoded;
   HELIUM_TRY(store_->reader().scan_latest(sizes, at, [&](const Key& key, const Version& version) {
     auto size = decode_rel_size(version.bytes);
@@ -329,11 +361,12 @@ Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& s
       decoded = fail(std::move(size).error().context(to_string(key)));
       return false;
     }
-    rels.push_back({key.rel(), *size});
-    return true;
+    visit({key.rel(), *size});
+    return ++count <= limits_.files();
   }));
-  HELIUM_TRY(decoded);
-  return rels;
+  if (count > limits_.files())
+    return exceeds_memory_budget(fmt::format("the branch has at least {} relation forks", count));
+  return decoded;
 }
 
 Result<std::vector<PageReader::SlruSegmentSize>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
@@ -346,8 +379,10 @@ Result<std::vector<PageReader::SlruSegmentSize>> PageReader::list_slru(pg::SlruK
       return false;
     }
     segments.push_back({key.slru_segment(), size->npages});
-    return true;
+    return segments.size() <= limits_.files();
   }));
+  if (segments.size() > limits_.files())
+    return exceeds_memory_budget(fmt::format("the branch has at least {} SLRU segments", segments.size()));
   HELIUM_TRY(decoded);
   return segments;
 }

@@ -10,8 +10,8 @@
 // kNotFound means that the fork, segment or block does not exist. kCorrupt means a damaged layer, or a history without
 // a base version.
 //
-// Thread safe. A call holds the histories of its pages in memory. Reconstructed pages go into the store's version
-// cache.
+// Thread safe. A list with more than StepLimits::files() entries fails with kInvalid. Reconstructed pages go into the
+// store's version cache.
 
 #pragma once
 
@@ -28,6 +28,7 @@
 #include "common/pg/files/control_file.h"
 #include "common/pg/rel.h"
 #include "common/pg/wal/wal_record.h"
+#include "pageserver/read/step_limits.h"
 
 namespace helium::pageserver {
 
@@ -36,7 +37,8 @@ using layer::is_retryable;
 
 class PageReader {
  public:
-  PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics = nullptr);
+  PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics = nullptr,
+             StepLimits limits = {});
 
   // Returns the size of the fork, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> rel_size(const pg::RelTag& rel, Lsn at) const;
@@ -71,6 +73,9 @@ class PageReader {
   Result<std::vector<RelFork>> list_rels(const layer::KeyRange& sizes, Lsn at) const;
   // Lists the forks of all databases and tablespaces.
   Result<std::vector<RelFork>> list_all_rels(Lsn at) const;
+  // Visits the forks whose size keys are in `sizes`, without holding them in memory.
+  Status for_each_rel(Lsn at, const std::function<void(const RelFork&)>& visit,
+                      const layer::KeyRange& sizes = layer::KeyRange::all_of(layer::KeyKind::kRelSize)) const;
   struct SlruSegmentSize {
     pg::SlruSegment segment;
     uint32_t npages = 0;
@@ -81,6 +86,7 @@ class PageReader {
   Result<pg::ControlFile> control_file(Lsn at) const;
 
   const layer::TimelineStore& store() const { return *store_; }
+  const StepLimits& limits() const { return limits_; }
   int pg_version() const { return pg_version_; }
 
  private:
@@ -117,6 +123,7 @@ class PageReader {
                            std::span<HistoryFloor> floors) const;
   Result<layer::SharedBytes> reconstruct(const layer::BlockHistory& history, const HistoryFloor& floor,
                                          const ReadOptions& options) const;
+  Result<layer::SharedBytes> reconstruct_in_pieces(const layer::Key& key, const HistoryFloor& floor, Lsn at) const;
   Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;
   Status redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
                   MutableByteView page) const;
@@ -127,6 +134,7 @@ class PageReader {
   const std::shared_ptr<layer::TimelineStore> store_;
   const int pg_version_;
   const std::shared_ptr<Metrics> metrics_;  // May be null.
+  const StepLimits limits_;
 
   mutable Mutex hints_mutex_;
   mutable Lsn hints_version_

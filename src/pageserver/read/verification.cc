@@ -111,7 +111,7 @@ Status Verification::check_records() {
 // Checks the records that `source` streams, and advances `at` to the end of each one.
 Status Verification::read_from(const HostPort& source, Lsn& at) {
   HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed, WalFeed::connect(source, timeline_->id(), at, kConnectTimeout));
-  pg::WalStreamDecoder decoder(at);
+  pg::WalStreamDecoder decoder(at, 0, pg::LongRecords::kShortened);
   TermHistory history;
   auto last_event = Clock::now();
   auto last_feedback = last_event;

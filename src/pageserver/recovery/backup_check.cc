@@ -148,7 +148,7 @@ Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, co
     return fail(ErrorCode::kCorrupt, fmt::format("the stored WAL has the term history {}, but the layers have {}",
                                                  to_string(chunk->history), to_string(metadata.state->history)));
   }
-  pg::WalStreamDecoder decoder(end.lsn, metadata.pg_version);
+  pg::WalStreamDecoder decoder(end.lsn, metadata.pg_version, pg::LongRecords::kShortened);
   pg::DecodedRecord record;
   const auto check_fed_records = [&]() -> Status {
     while (true) {

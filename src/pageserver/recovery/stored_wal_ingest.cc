@@ -20,7 +20,7 @@ Result<bool> ingest_objects(Timeline& timeline, StoredWalReader& reader, Lsn upt
   };
   HELIUM_ASSIGN(const std::optional<WalChunk> last_chunk, unless_skipped(reader.last_chunk_after(start)));
   if (last_chunk && !last_chunk->history.empty()) HELIUM_TRY(timeline.announce_history(last_chunk->history));
-  pg::WalStreamDecoder decoder(start, timeline.pg_version());
+  pg::WalStreamDecoder decoder(start, timeline.pg_version(), pg::LongRecords::kShortened);
   while (decoder.record_end_lsn() < upto) {
     if (decoder.record_end_lsn() > start && Clock::now() > request.deadline) return false;
     if (request.stop_at_gap && reader.has_gap_at(decoder.fed_lsn())) break;

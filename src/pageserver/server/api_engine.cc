@@ -195,14 +195,29 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
   const Lsn oldest = timeline->oldest_lsn(), end = timeline->readable_lsn();
-  HELIUM_ASSIGN(const auto forks, timeline->reader().list_all_rels(end));
   uint64_t blocks = 0;
-  for (const PageReader::RelFork& fork : forks) blocks += fork.size.nblocks;
+  HELIUM_TRY(
+      timeline->reader().for_each_rel(end, [&](const PageReader::RelFork& fork) { blocks += fork.size.nblocks; }));
   const layer::StoreStats stats = timeline->store()->stats();
   return json{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
               {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
               {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest},
               {"is_archived", timeline->is_archived()}};
+}
+
+// Reports what each timeline stores and has written. Unlike the size route, it reads no layer.
+Result<json> show_usage(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id));
+  HELIUM_TRY(tenant->check_active());
+  json timelines = json::object();
+  for (const TimelineEntry& entry : tenant->timelines()) {
+    if (!entry.timeline) continue;
+    timelines[to_string(entry.id.timeline)] = {
+        {"physical_bytes", entry.timeline->store()->stats().layer_file_bytes},
+        {"written_bytes", entry.timeline->last_record_lsn() - entry.timeline->start_lsn()}};
+  }
+  return json{{"timelines", timelines}};
 }
 
 // Reports how much WAL is retained, and why. This is separate from the size route, which must not wait for the object
@@ -322,6 +337,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("DELETE", "", run_tenants_operation<&Tenants::delete_tenant>);
   route("POST", "/attach", attach_tenant);
   route("GET", "/claim", show_claim);
+  route("GET", "/usage", show_usage);
   route("POST", "/detach", run_tenants_operation<&Tenants::detach_tenant>);
   route("POST", "/forget", run_tenants_operation<&Tenants::forget_tenant>);
   route("PUT", "/upload", run_tenant_operation<&Tenant::upload>);

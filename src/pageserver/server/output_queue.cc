@@ -19,7 +19,9 @@ namespace helium::pageserver {
 bool OutputQueue::reserve(size_t bytes) {
   MutexLock lock(mutex_);
   changed_.wait(lock, [&]() REQUIRES(mutex_) {
-    return closed_ || finishing_ || queued_ + reserved_ == 0 || queued_ + reserved_ + bytes <= kMaxBytes;
+    return closed_ || finishing_ || queued_ + reserved_ == 0 ||
+           (queued_ + reserved_ + bytes <= kMaxBytes &&
+            account_->used(Resource::kResponseMemoryBytes) <= kTenantSlowBytes);
   });
   if (closed_ || finishing_) return false;
   reserved_ += bytes;
@@ -48,10 +50,17 @@ bool OutputQueue::push_locked(Bytes frame) {
   if (closed_ || finishing_) return false;
   const auto now = Clock::now();
   if (frames_.empty()) last_progress_ = now;
+  const bool is_tenant_full = account_->used(Resource::kResponseMemoryBytes) > kTenantMaxBytes;
   queued_ += frame.size();
+  account_->add(Resource::kResponseMemoryBytes, frame.size());
   frames_.push_back(std::move(frame));
   // Try to send at once only if this is the only queued frame. Otherwise the socket is already known to be full.
   if (frames_.size() == 1) send_locked(now);
+  if (!frames_.empty() && is_tenant_full) {
+    log::info("disconnected a page service client whose project reads its responses too slowly",
+              {{"tenant", account_->tenant()}});
+    close_locked();
+  }
   if (frames_.empty() || watched_) return false;
   return watched_ = true;
 }
@@ -74,6 +83,7 @@ void OutputQueue::send_locked(Clock::time_point now) {
     if (!sent) return close_locked();
     if (*sent > 0) last_progress_ = now;
     queued_ -= *sent;
+    account_->subtract(Resource::kResponseMemoryBytes, *sent);
     first_frame_offset_ += *sent;
     if (*sent < unsent.size()) break;
     frames_.pop_front();
@@ -85,6 +95,7 @@ void OutputQueue::send_locked(Clock::time_point now) {
 void OutputQueue::close_locked() {
   closed_ = true;
   frames_.clear();
+  account_->subtract(Resource::kResponseMemoryBytes, queued_);
   queued_ = 0;
   shutdown_socket(socket());
   changed_.notify_all();

@@ -19,16 +19,24 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
 #include "pageserver/read/lsn_waiters.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::pageserver {
 
 class OutputQueue {
  public:
   static constexpr size_t kMaxBytes = 16 << 20;
+  // While the queues of a tenant hold more than the first size together, each takes only one request at a time. Above
+  // the second size, a connection that adds to them is closed.
+  static constexpr size_t kTenantSlowBytes = 64 << 20, kTenantMaxBytes = 256 << 20;
   static constexpr std::chrono::seconds kTimeout{10};
 
   explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout)
       : channel_(std::move(socket)), timeout_(timeout) {}
+
+  ~OutputQueue() { account_->subtract(Resource::kResponseMemoryBytes, queued_); }
+  // Charges the queued bytes to this account. Call it before the first push().
+  void set_account(std::shared_ptr<TenantAccount> account) { account_ = std::move(account); }
 
   const Fd& socket() const { return channel_.fd(); }
   // The connection's thread may start TLS on the channel before the first push(), and receive from it.
@@ -60,6 +68,7 @@ class OutputQueue {
   void send_locked(Clock::time_point now) REQUIRES(mutex_);
   void close_locked() REQUIRES(mutex_);
 
+  std::shared_ptr<TenantAccount> account_ = TenantAccount::of({});
   auth::Channel channel_;
   const Clock::duration timeout_;
   mutable Mutex mutex_;

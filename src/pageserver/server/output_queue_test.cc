@@ -88,5 +88,16 @@ TEST_F(Output, QueuedDataIsStillSentAfterFinish) {
   drainer.join();
 }
 
+TEST_F(Output, TheQueuesOfATenantHaveACommonLimit) {
+  const auto account = TenantAccount::of({{9}});
+  queue_->set_account(account);
+  const auto other_queues = account->reserve(Resource::kResponseMemoryBytes, OutputQueue::kTenantMaxBytes, UINT64_MAX);
+  push(1 << 20, 1);
+  EXPECT_FALSE(queue_->closed());
+  push(1 << 20, 2);
+  EXPECT_TRUE(queue_->closed());
+  EXPECT_EQ(account->used(Resource::kResponseMemoryBytes), OutputQueue::kTenantMaxBytes);
+}
+
 }  // namespace
 }  // namespace helium::pageserver

@@ -14,6 +14,7 @@
 #include "common/pg/page/page.h"
 #include "common/wire/term_range.h"
 #include "common/io/sandbox_port.h"
+#include <unistd.h>
 
 namespace helium::pageserver {
 
@@ -28,6 +29,7 @@ struct PageServiceServer::Connection {
   pid_t sandbox = 0;  // See accept_tcp_or_sandbox().
   std::optional<auth::TokenWatch> token_watch;
   std::shared_ptr<Timeline> timeline;  // Set by the handshake.
+  std::shared_ptr<void> reservation;   // Counts the connection in its tenant's account.
   std::thread thread;
   std::atomic<bool> is_established{false};
   std::atomic<bool> ended{false};
@@ -109,8 +111,14 @@ struct PageServiceServer::Job {
   ~Job() { connection->end_request(response_bytes); }
 };
 
-PageServiceServer::PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics, Clock::duration timeout)
-    : tenants_(tenants), metrics_(std::move(metrics)), timeout_(timeout) {}
+size_t PageServiceServer::default_connections_max() {
+  return std::max(1000L,
+                  std::min(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE) / (4 << 20), sysconf(_SC_OPEN_MAX) / 4));
+}
+
+PageServiceServer::PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics, Clock::duration timeout,
+                                     size_t connections_max)
+    : tenants_(tenants), metrics_(std::move(metrics)), timeout_(timeout), connections_max_(connections_max) {}
 
 PageServiceServer::~PageServiceServer() { stop(); }
 
@@ -161,7 +169,7 @@ void PageServiceServer::accept_loop() {
     }
     backoff.succeeded("page service");
     // At the connection limit, reject the client. Its socket is closed when it goes out of scope.
-    if (connections_.size() >= kMaxConnections) continue;
+    if (connections_.size() >= connections_max_) continue;
     if (sandbox != 0 && std::ranges::count(connections_, sandbox, &Connection::sandbox) >= kConnectionsPerSandboxMax)
       continue;
     // TCP keepalives detect a compute that has vanished, which would otherwise stay registered as a primary forever.
@@ -174,6 +182,7 @@ void PageServiceServer::accept_loop() {
       if (connection->is_registered_primary) connection->timeline->fence().remove_primary(connection->hello.term);
       metrics_->count_connection(-1);
       connection->output.drain();
+      connection->reservation.reset();
       connection->ended = true;
     });
     if (!thread) {
@@ -266,7 +275,9 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
     send(connection, encode_error_reply(0, std::move(status).error()));
     return;
   }
+  const AccountScope scope(connection->timeline->store()->account());
   while (true) {
+    AccountScope::count_step();
     if (!connection->input.has_next() || connection->pending_output.size() >= kMaxPendingOutputBytes)
       flush_pending_output(connection);
     auto message = connection->input.next();
@@ -299,6 +310,15 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   connection->token_watch.emplace(caller, [&socket = connection->output.socket()] { shutdown_socket(socket); });
   HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));
   connection->hello = *hello;
+  TenantAccount& account = connection->timeline->store()->account();
+  connection->output.set_account(account.shared_from_this());
+  {
+    const MutexLock lock(mutex_);
+    connection->reservation = account.reserve_connection(connections_max_ - connections_.size());
+  }
+  if (!connection->reservation)
+    return fail(ErrorCode::kUnavailable, "the project has its full share of the pageserver's connections",
+                "Stop some of its endpoints.");
   // Without a token, the claimed term is trusted. An implausibly high term is rejected, because it would fence all
   // other computes.
   if (const uint64_t latest_term = connection->timeline->fence().latest_term();
@@ -379,6 +399,7 @@ void PageServiceServer::dispatch_to_pool(const std::shared_ptr<Connection>& conn
 void PageServiceServer::submit(TenantThreadPool& pool, const std::shared_ptr<Job>& job, layer::ReadTier tier) {
   pool.submit(job->connection->hello.timeline.tenant, [this, job, tier] {
     if (job->connection->output.closed()) return;
+    const AccountScope scope(job->connection->timeline->store()->account());
     if (auto frames = build_response(*job->connection, job->request, tier))
       send(job->connection, std::move(*frames));
     else
@@ -402,6 +423,7 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
       metrics_->count_pages(pages->blknos.size(), result ? result->redo_failed : 0,
                             result ? result->failed : pages->blknos.size());
     if (!result) return fail(std::move(result).error());
+    if (!limit.was_exceeded()) timeline.store()->account().add(Resource::kPagesServed, pages->blknos.size());
     has_failed_pages = result->failed > 0;
     return std::move(result->frame);
   }

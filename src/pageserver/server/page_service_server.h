@@ -8,8 +8,8 @@
 //
 // Workers never wait for a socket. Responses go through the connection's queue (output_queue.h), and a request is
 // accepted only when its largest possible response fits there. The connection's thread also stops reading while
-// kMaxInFlight requests are in progress. These limits and kMaxConnections bound the memory use. A client that reads no
-// responses for 10 s is disconnected.
+// kMaxInFlight requests are in progress. These limits and the number of connections bound the memory use. A client that
+// reads no responses for 10 s is disconnected.
 //
 // A primary's requests carry its term, the number of the safekeeper election that it won. When a later term appears for
 // the timeline, in a handshake or in a WAL stream, the server sends the old primary an ErrorReply with code kFenced and
@@ -40,12 +40,15 @@ namespace helium::pageserver {
 class PageServiceServer {
  public:
   static constexpr int kMaxInFlight = 256;
-  static constexpr size_t kMaxConnections = 1000;
   static constexpr std::chrono::seconds kWalWaitTimeout{60};
 
+  // Returns one connection for each 4 MB of the machine's memory, but at least 1,000, and beyond that at most a quarter
+  // of the limit on open files.
+  static size_t default_connections_max();
+
   // `timeout` applies to clients that stop reading responses.
-  PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics,
-                    Clock::duration timeout = OutputQueue::kTimeout);
+  PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics, Clock::duration timeout = OutputQueue::kTimeout,
+                    size_t connections_max = default_connections_max());
   ~PageServiceServer();  // Calls stop().
 
   Status start(const HostPort& address);
@@ -80,6 +83,7 @@ class PageServiceServer {
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
   const Clock::duration timeout_;
+  const size_t connections_max_;
   // The most read requests of one tenant that run at once. It is at least 4, because reads also wait for the disk.
   const size_t reads_per_tenant_ = std::max(4u, layer::own_machine_size().cores);
   TenantThreadPool read_pool_{2 * reads_per_tenant_, reads_per_tenant_}, list_pool_{4, 2}, remote_read_pool_{64, 8},

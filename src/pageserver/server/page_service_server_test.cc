@@ -596,5 +596,13 @@ TEST_F(PageService, CreatingABranchCopiesNoPages) {
   EXPECT_LT(stored_bytes(branch), 1024u) << "a new branch stores only a few bytes of metadata";
 }
 
+TEST_F(PageService, OneTenantGetsThreeQuartersOfTheConnections) {
+  PageServiceServer small(*tenants_, metrics_, std::chrono::minutes(10), 8);
+  ASSERT_TRUE(small.start({"127.0.0.1", 0}));
+  std::list<Client> clients;
+  for (int i = 0; i < 6; ++i) clients.emplace_back(small.port(), id_, 0).expect<wire::HelloAck>();
+  EXPECT_TRUE(Client(small.port(), id_, 0).expect<wire::ErrorReply>().error.message.contains("full share"));
+}
+
 }  // namespace
 }  // namespace helium::pageserver

@@ -45,7 +45,8 @@ struct MetricsBuilder {
     }
   }
 
-  void add_timeline_metrics(const Timeline& timeline) {
+  // Returns the bytes that the timeline has on the local disk.
+  uint64_t add_timeline_metrics(const Timeline& timeline) {
     const layer::StoreStats stats = timeline.store()->stats();
     const std::vector<ClientMetric::Label> labels = {{"tenant_id", to_string(timeline.id().tenant)},
                                                      {"timeline_id", to_string(timeline.id().timeline)}};
@@ -65,6 +66,7 @@ struct MetricsBuilder {
     add_value("pageserver_delta_layers", "Delta layer files", stats.delta_layers, labels);
     add_value("pageserver_image_layers", "Image layer files", stats.image_layers, labels);
     add_value("pageserver_layer_file_bytes", "Size of all layer files", stats.layer_file_bytes, labels);
+    return stats.resident_bytes;
   }
 
   void add_secondary_metrics(const Secondaries& secondaries) {
@@ -116,12 +118,19 @@ void append_scraped_metrics(const Tenants& tenants, std::vector<prometheus::Metr
   uint64_t broken_tenants = 0, unattached_tenants = 0, broken_timelines = 0;
   for (const auto& tenant : tenants.tenants()) {
     if (!tenant->check_active()) ++(tenant->is_broken() ? broken_tenants : unattached_tenants);
+    uint64_t disk_bytes = 0;
     for (const TimelineEntry& entry : tenant->timelines()) {
       if (entry.timeline)
-        builder.add_timeline_metrics(*entry.timeline);
+        disk_bytes += builder.add_timeline_metrics(*entry.timeline);
       else
         ++broken_timelines;
     }
+    TenantAccount::of(tenant->id())->set(Resource::kDiskBytes, disk_bytes);
+  }
+  for (const ResourceUse& use : largest_users()) {
+    builder.add_value(use.is_total ? "pageserver_tenant_usage_total" : "pageserver_tenant_usage",
+                      "The use of each resource by its ten largest users", use.amount,
+                      {{"resource", use.resource}, {"tenant_id", to_string(use.tenant)}});
   }
   builder.add_value("pageserver_broken_tenants", "Tenants that could not be loaded", broken_tenants);
   builder.add_value("pageserver_unattached_tenants",

@@ -7,14 +7,13 @@
 
 #pragma once
 
-#include <deque>
 #include <functional>
-#include <map>
 #include <thread>
 #include <vector>
 
 #include "common/base/ids.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/accounts/fair_queue.h"
 
 namespace helium::pageserver {
 
@@ -29,22 +28,17 @@ class TenantThreadPool {
   void stop();
 
  private:
-  struct Queue {
-    std::deque<Task> waiting;
-    size_t running = 0;
-    bool is_ready = false;
+  struct Item {
+    TenantId tenant;
+    Task work;
   };
-  using Queues = std::map<TenantId, Queue>;
 
   void run();
-  void update_ready_locked(Queues::iterator queue) REQUIRES(mutex_);
 
-  const size_t threads_max_, threads_per_tenant_;
+  const size_t threads_max_;
   Mutex mutex_;
   CondVar ready_;
-  Queues queues_ GUARDED_BY(mutex_);  // One queue for each tenant with waiting or running tasks.
-  std::deque<Queues::iterator> ready_queues_
-      GUARDED_BY(mutex_);  // The queues that may start a task now, in serving order.
+  FairQueue queue_ GUARDED_BY(mutex_);  // Owns its Items.
   size_t running_ GUARDED_BY(mutex_) = 0;
   bool stopping_ GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_ GUARDED_BY(mutex_);

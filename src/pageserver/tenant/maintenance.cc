@@ -42,6 +42,30 @@ void maintain_timeline(const TimelineEntry& entry, Clock::time_point now) {
   if (entry.timeline->needs_maintenance() || entry.receiver->needs_polling(now)) entry.timeline->request_maintenance();
 }
 
+std::vector<size_t> timelines_to_flush(const std::vector<LayerMemory>& timelines, uint64_t budget_bytes) {
+  std::map<TenantId, uint64_t> used;
+  std::vector<std::pair<uint64_t, size_t>> by_size;
+  for (const LayerMemory& each : timelines) {
+    used[each.tenant] += each.bytes;
+    by_size.emplace_back(each.bytes, by_size.size());
+  }
+  std::vector<uint64_t> demands;
+  for (const auto& [tenant, bytes] : used) demands.push_back(bytes);
+  const uint64_t share = fair_share(std::move(demands), budget_bytes);
+  std::ranges::sort(by_size, std::greater());
+  std::vector<size_t> chosen;
+  uint64_t total = 0;
+  for (const auto& [tenant, bytes] : used) total += bytes;
+  for (const auto& [bytes, index] : by_size) {
+    uint64_t& of_tenant = used[timelines[index].tenant];
+    if (total <= budget_bytes || of_tenant <= share) continue;
+    of_tenant -= bytes;
+    total -= bytes;
+    chosen.push_back(index);
+  }
+  return chosen;
+}
+
 Maintenance::Maintenance(Tenants& tenants)
     : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
   using enum PeriodicTask::FirstRun;
@@ -56,20 +80,24 @@ Maintenance::Maintenance(Tenants& tenants)
 
 void Maintenance::maintain_timelines() {
   const auto now = Clock::now();
-  std::vector<std::pair<uint64_t, std::shared_ptr<Timeline>>> by_memory;
+  std::vector<std::shared_ptr<Timeline>> timelines;
+  std::vector<LayerMemory> memory;
+  std::map<TenantId, uint64_t> by_tenant;
+  uint64_t sum = 0;
   for (const TenantTimelineId& id : tenants_.options().timeline.maintenance_set->take()) {
     const Result<TimelineEntry> entry = tenants_.find_entry(id);
     if (!entry || !entry->timeline) continue;
     maintain_timeline(*entry, now);
-    if (const uint64_t bytes = entry->timeline->store()->writer().memory_bytes(); bytes > 0)
-      by_memory.emplace_back(bytes, entry->timeline);
+    const uint64_t bytes = entry->timeline->store()->writer().memory_bytes();
+    if (bytes == 0) continue;
+    timelines.push_back(entry->timeline);
+    memory.push_back({id.tenant, bytes});
+    by_tenant[id.tenant] += bytes;
+    sum += bytes;
   }
-  // Over the memory budget, flush the timelines that use the most memory, so that a bulk load in one tenant does not
-  // stall small tenants.
-  std::sort(by_memory.begin(), by_memory.end());
-  uint64_t sum = 0;
-  for (const auto& [bytes, timeline] : by_memory)
-    if ((sum += bytes) > tenants_.options().memory_bytes) timeline->request_flush();
+  layer_memory_.update(by_tenant);
+  for (const size_t index : timelines_to_flush(memory, tenants_.options().memory_bytes))
+    timelines[index]->request_flush();
   layer::Arena::release_spare_pages(std::max(tenants_.options().memory_bytes, sum) - sum);
 }
 
@@ -113,13 +141,17 @@ void Maintenance::maintain_tenants() {
     layer::Arena::release_spare_pages();
   }
   log_if_changed(TenantId(), std::exchange(has_begun_, true) ? tenants_.discover() : discover_and_attach());
-  for (const TenantId& id : tenants_to_visit(now, history_now.has_value())) {
-    const std::shared_ptr<Tenant> tenant = tenants_.find_loaded(id);
-    if (!tenant) continue;
-    const Status status = maintain_tenant(*tenant, history_now);
-    if (!status) used_at_[id] = now;
-    if (!status || history_now) log_if_changed(id, status);
+  {
+    const MutexLock lock(mutex_);
+    std::erase_if(gc_visits_, [&](const auto& each) {
+      const auto& [id, status] = each;
+      if (status && !*status) used_at_[id] = now;
+      if (status) log_if_changed(id, *status);
+      return status.has_value();
+    });
   }
+  for (const TenantId& id : tenants_to_visit(now, history_now.has_value()))
+    if (const std::shared_ptr<Tenant> tenant = tenants_.find_loaded(id)) visit(tenant, history_now);
   const auto until = Clock::now() + kLoadTimePerRound;
   (void)for_each_concurrently(tenants_.unloaded_tenants().size(), kBackgroundAttaches, [&](size_t) {
     if (const std::shared_ptr<Tenant> tenant = Clock::now() < until ? tenants_.load_next() : nullptr)
@@ -129,6 +161,24 @@ void Maintenance::maintain_tenants() {
   const MutexLock lock(mutex_);
   first_round_done_ = true;
   changed_.notify_all();
+}
+
+void Maintenance::visit(const std::shared_ptr<Tenant>& tenant, std::optional<layer::UnixSeconds> history_now) {
+  {
+    const MutexLock lock(mutex_);
+    if (gc_visits_.contains(tenant->id())) return;
+    if (history_now) gc_visits_[tenant->id()];
+  }
+  if (history_now) {
+    gc_threads_.submit([this, tenant, history_now] {
+      Status status = maintain_tenant(*tenant, history_now);
+      const MutexLock lock(mutex_);
+      gc_visits_[tenant->id()] = std::move(status);
+    });
+  } else if (const Status status = maintain_tenant(*tenant, std::nullopt); !status) {
+    used_at_[tenant->id()] = Clock::now();
+    log_if_changed(tenant->id(), status);
+  }
 }
 
 Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now) {

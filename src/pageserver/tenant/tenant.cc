@@ -18,6 +18,7 @@ constexpr size_t kMaxAwaitedTimelines = 10'000;
 
 layer::StoreOptions store_options_of(const TenantsOptions& options, const TenantId& tenant) {
   layer::StoreOptions store = options.store;
+  store.account = TenantAccount::of(tenant);
   if (options.object_store) store.remote = std::make_shared<layer::RemoteTenant>(options.object_store, tenant);
   return store;
 }

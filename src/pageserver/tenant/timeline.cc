@@ -10,6 +10,7 @@
 #include "pageserver/metrics.h"
 #include "common/pg/wal/wal_position.h"
 #include "common/wire/primary_history.h"
+#include "pageserver/ingest/ingest_turns.h"
 
 namespace helium::pageserver {
 
@@ -43,7 +44,7 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
       options_(std::move(options)),
       store_(std::move(store)),
       ancestor_(std::move(ancestor)),
-      reader_(store_, metadata_.pg_version, options_.metrics),
+      reader_(store_, metadata_.pg_version, options_.metrics, options_.limits),
       waiters_(metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()),
       oracle_(options_.metrics),
       last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
@@ -337,11 +338,28 @@ Status Timeline::ingest(const pg::WalRecordView& record) {
 }
 
 Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
+  const std::function<bool()> is_canceled = [this] { return closing_.load(); };
+  // A record that lists files ends the batch, so that it waits for its turn without ingest_mutex_.
+  std::optional<pg::WalRecordView> listing;
+  const auto next = [&] {
+    auto record = decoder.next();
+    if (record && *record && Ingest::lists_files((*record)->bytes)) listing.swap(*record);
+    return record;
+  };
   for (bool more = true; more;) {
-    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }, decoder.unread_bytes()));
+    HELIUM_TRY(wait_until_may_ingest(store_->account(), options_.limits, is_canceled));
+    HELIUM_ASSIGN(more, ingest_batch(next, decoder.unread_bytes()));
+    if (listing) {
+      HELIUM_ASSIGN(const auto turn,
+                    wait_for_turn(LargeRecord::kListsFiles, store_->account(), options_.limits, is_canceled));
+      HELIUM_TRY(ingest(*std::exchange(listing, std::nullopt)));
+      more = true;
+    }
     HELIUM_TRY(freeze_if_due(Clock::now()));
   }
-  return {};
+  if (decoder.long_record_length() <= options_.limits.record_bytes()) return {};
+  return exceeds_memory_budget(
+      fmt::format("the WAL record after {} has {} bytes", decoder.record_end_lsn(), decoder.long_record_length()));
 }
 
 Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wal) {
@@ -371,6 +389,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wa
   Result<bool> more = ingest_records();
   if (ingested.empty()) return more;
   if (options_.metrics) options_.metrics->count_records(std::span(types).first(ingested.size()), bytes);
+  charge_ingest(store_->account(), bytes, versions);
   publish_locked(ingested);
   return more;
 }

@@ -54,6 +54,7 @@ struct TimelineOptions {
     return std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
   };
   std::shared_ptr<MaintenanceSet> maintenance_set{};  // Tenants sets it. It may be null in tests.
+  StepLimits limits{};
 };
 
 class Timeline : public std::enable_shared_from_this<Timeline> {
@@ -141,7 +142,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Ingests one record and makes it visible to readers. start_ingest() must have succeeded.
   Status ingest(const pg::WalRecordView& record);
   // Ingests all records that the decoder has, in batches. The records of a batch become visible to readers together,
-  // and freeze_if_due() runs after each batch. After an error, the earlier records remain ingested.
+  // and freeze_if_due() runs after each batch. After an error, the earlier records remain ingested, and the decoder
+  // must not be used again. It waits for the tenant's turns (ingest_turns.h), and fails with kInvalid if the decoder
+  // has begun a record that exceeds StepLimits.
   Status ingest_all(pg::WalStreamDecoder& decoder);
   // Checks the term history that a safekeeper announced against the ingested WAL. If they agree, it adopts the history
   // and returns true. If they differ before `commit_lsn`, the safekeeper's commit LSN, it returns kCorrupt (rule 6 in

@@ -19,7 +19,7 @@ constexpr std::chrono::milliseconds kStoredWalPollInterval{500};
 Status read_all_wal(const HostPort& safekeeper, const Timeline& timeline, Lsn end, const std::atomic<bool>& canceled) {
   HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed,
                 WalFeed::connect(safekeeper, timeline.id(), timeline.start_lsn(), kStoredWalConnectTimeout));
-  pg::WalStreamDecoder decoder(timeline.start_lsn(), timeline.pg_version());
+  pg::WalStreamDecoder decoder(timeline.start_lsn(), timeline.pg_version(), pg::LongRecords::kHeaderOnly);
   TermHistory history;
   auto last_wal = Clock::now();
   auto last_feedback = last_wal;

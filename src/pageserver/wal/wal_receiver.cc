@@ -8,6 +8,7 @@
 #include "common/base/threads/thread.h"
 #include "pageserver/layer/compaction/background.h"
 #include "pageserver/format.h"
+#include "pageserver/ingest/ingest_turns.h"
 
 namespace helium::pageserver {
 
@@ -174,6 +175,7 @@ std::optional<HostPort> WalReceiver::next_source() {
 
 void WalReceiver::run() {
   layer::enter_background_mode();
+  const AccountScope scope(timeline_->store()->account());
   std::string last_error;
   while (auto source = next_source()) {
     auto status = stream(*source);
@@ -216,7 +218,8 @@ Status WalReceiver::stream(const HostPort& source) {
   log::info("WAL stream started",
             {{"timeline", to_string(timeline_->id())}, {"safekeeper", to_string(source)}, {"lsn", start}});
 
-  pg::WalStreamDecoder decoder(start, timeline_->pg_version());
+  FairSemaphore::Slot turn;
+  pg::WalStreamDecoder decoder(start, timeline_->pg_version(), pg::LongRecords::kShortened);
   std::optional<TermHistory> announced;  // The term history that this safekeeper announced.
   bool history_agrees = false;
   bool healthy = false;
@@ -248,7 +251,7 @@ Status WalReceiver::stream(const HostPort& source) {
         if (!history_agrees)
           return fail(ErrorCode::kCorrupt, "received WAL before a term history that agrees with the "
                                            "pageserver's");
-        HELIUM_TRY(on_wal(decoder, *wal));
+        HELIUM_TRY(on_wal(decoder, *wal, turn));
         batching_until = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kBatchDelay : now;
         caught_up_at = last_wal = Clock::now();
       }
@@ -283,10 +286,11 @@ Status WalReceiver::stream(const HostPort& source) {
   }
 }
 
-Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wal) {
+Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wal, FairSemaphore::Slot& turn) {
   if (wal.start != decoder.fed_lsn())
     return fail(ErrorCode::kCorrupt,
                 fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
+  const Lsn ingested_before = decoder.record_end_lsn();
   decoder.feed(wal.bytes);
   const Status ingested = timeline_->ingest_all(decoder);
   using enum ErrorCode;
@@ -294,7 +298,23 @@ Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wa
       !ingested &&
       std::ranges::count(std::array{kNoSpace, kIo, kTimeout, kUnavailable, kCanceled}, ingested.error().code) == 0;
   if (is_bad_record) bad_record_lsn_ = timeline_->last_record_lsn();
-  return ingested;
+  AccountScope::count_step();
+  const uint32_t length = decoder.long_record_length();
+  if (length == 0 || decoder.record_end_lsn() != ingested_before) turn.reset();
+  if (!ingested || length == 0) return ingested;
+  // A hostile compute could keep the turn forever by committing only a part of the record.
+  if (decoder.fed_lsn() >= wal.commit_lsn) {
+    bad_record_lsn_ = timeline_->last_record_lsn();
+    return fail(ErrorCode::kUnavailable, "the committed WAL ends inside a long record");
+  }
+  if (turn) return {};
+  const auto is_canceled = [this] {
+    const MutexLock lock(mutex_);
+    return stopping_ || is_paused_;
+  };
+  HELIUM_ASSIGN(turn, wait_for_turn(LargeRecord::kLong, timeline_->store()->account(), timeline_->reader().limits(),
+                                    is_canceled));
+  return {};
 }
 
 }  // namespace helium::pageserver

@@ -28,6 +28,7 @@
 #include "pageserver/tenant/timeline.h"
 #include "pageserver/wal/wal_sources.h"
 #include "common/walclient/wal_feed.h"
+#include "common/base/accounts/fair_semaphore.h"
 
 namespace helium::pageserver {
 
@@ -81,7 +82,8 @@ class WalReceiver {
   // WAL, and the thread must then exit.
   std::optional<HostPort> next_source();
   Status stream(const HostPort& source);
-  Status on_wal(pg::WalStreamDecoder& decoder, const walclient::WalFeed::Wal& wal);
+  // `turn` is held while the decoder collects a long record.
+  Status on_wal(pg::WalStreamDecoder& decoder, const walclient::WalFeed::Wal& wal, FairSemaphore::Slot& turn);
 
   const std::shared_ptr<Timeline> timeline_;
 

@@ -206,9 +206,8 @@ Status CompactionJob::add_to_image(const Key& key, const Version& newest) {
   }
   // The page could not be reconstructed, so store its base version and WAL records in the image layer instead. Older
   // layers can then still be removed, and a later release may be able to redo the records.
-  HELIUM_ASSIGN(const std::vector<Version> chain, context_.reader.get_versions(key, index_.compacted_lsn()));
-  for (auto version = chain.rbegin(); version != chain.rend(); ++version) HELIUM_TRY(output_.add(key, *version));
-  return {};
+  return context_.reader.for_each_version(key, Lsn(), index_.compacted_lsn(),
+                                          [&](const Version& version) { return output_.add(key, version); });
 }
 
 }  // namespace helium::layer

@@ -23,7 +23,8 @@ void Compactor::wake(size_t tasks) {
   const MutexLock lock(tasks_mutex_);
   if (!options_.scheduler || canceled_) return;
   while (tasks_.size() < std::min(tasks, options_.limits.parallel_jobs))
-    tasks_.emplace_back(&options_.scheduler->jobs, timeline_id_, [this] { return background_step(); });
+    tasks_.emplace_back(&options_.scheduler->jobs, options_.account, timeline_id_,
+                        [this] { return background_step(); });
   for (BackgroundTask& task : tasks_) task.wake();
 }
 

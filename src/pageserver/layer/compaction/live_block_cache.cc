@@ -16,7 +16,9 @@ Result<std::vector<KeyRange>> LiveBlockCache::advance(const StoreReader& reader,
     }));
   }
   constexpr size_t kForksPerLookup = 64;  // One lookup costs about as much as scanning this many sizes.
-  const bool reads_all = !after.is_valid() || changed.size() > 4 + blocks_.forks() / kForksPerLookup;
+  // Only a whole list counts against the limits of the tenant, so a list that has grown is read again.
+  const bool has_grown = blocks_.forks() > listed_forks_ + listed_forks_ / 8 + 1024;
+  const bool reads_all = has_grown || !after.is_valid() || changed.size() > 4 + blocks_.forks() / kForksPerLookup;
   LiveBlocks current;
   if (reads_all) {
     HELIUM_ASSIGN(current, interpreter.live_blocks(KeyRange::all(), at));
@@ -32,7 +34,10 @@ Result<std::vector<KeyRange>> LiveBlockCache::advance(const StoreReader& reader,
     }
     if (current.count(fork) < previous_count) shrunk.push_back(fork);
   }
-  if (reads_all) blocks_ = std::move(current);
+  if (reads_all) {
+    blocks_ = std::move(current);
+    listed_forks_ = blocks_.forks();
+  }
   lsn_ = at;
   return shrunk;
 }

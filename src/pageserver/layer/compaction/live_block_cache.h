@@ -19,6 +19,7 @@ class LiveBlockCache {
 
  private:
   Lsn lsn_;
+  size_t listed_forks_ = 0;
   LiveBlocks blocks_;
 };
 

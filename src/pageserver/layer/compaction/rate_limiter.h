@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::layer {
 
@@ -25,8 +26,12 @@ class RateLimiter {
                            std::chrono::duration_cast<Clock::duration>(cost);
   }
 
-  // Accounts for `bytes`, and sleeps until they are within the limit or `canceled` is true.
+  // Accounts for `bytes`, and sleeps until they are within the limit or `canceled` is true. The threads of one tenant
+  // (AccountScope) wait one after the other, so all tenants get equal shares.
   void acquire(uint64_t bytes, const std::atomic<bool>& canceled) {
+    Mutex unshared;  // protects no data
+    TenantAccount* const account = AccountScope::current();
+    const MutexLock turn(account != nullptr ? account->rate_limit_mutex() : unshared);
     const Clock::time_point until = reserve(bytes, Clock::now());
     while (!canceled && Clock::now() < until) std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }

@@ -13,8 +13,8 @@ constexpr Backoff kTaskBackoff{std::chrono::milliseconds(100), std::chrono::mill
 constexpr std::chrono::milliseconds kLaterDelay{1000}, kNoDelay{0};
 }  // namespace
 
-TaskPool::TaskPool(std::string activity, size_t threads) : activity_(std::move(activity)) {
-  while (threads_.size() < threads) threads_.emplace_back([this] { run_worker(); });
+TaskPool::TaskPool(std::string activity, size_t threads) : activity_(std::move(activity)), ready_(threads) {
+  while (threads_.size() <= threads) threads_.emplace_back([this] { run_worker(); });
 }
 
 TaskPool::~TaskPool() {
@@ -30,23 +30,32 @@ void TaskPool::run_worker() {
   enter_background_mode();
   MutexLock lock(mutex_);
   while (!stopping_) {
-    if (due_.empty()) {
-      due_changed_.wait(lock);
+    const TimePoint now = std::chrono::steady_clock::now();
+    for (; !due_.empty() && due_.begin()->first <= now; due_.erase(due_.begin())) {
+      BackgroundTask& due = *due_.begin()->second;
+      due.pool_->mutex_.assume_held();  // due.pool_ is this pool
+      due.is_woken_ = true;             // so that wake() does not queue it again
+      ready_.push(due.account_->tenant(), &due);
+    }
+    if (!ready_.can_start()) {
+      if (due_.empty())
+        due_changed_.wait(lock);
+      else
+        due_changed_.wait_until(lock, TimePoint(due_.begin()->first));
       continue;
     }
-    const TimePoint when = due_.begin()->first;
-    BackgroundTask& task = *due_.begin()->second;
-    if (when > std::chrono::steady_clock::now()) {
-      due_changed_.wait_until(lock, when);
-      continue;
-    }
-    due_.erase(due_.begin());
+    BackgroundTask& task = *static_cast<BackgroundTask*>(ready_.start());
+    if (ready_.can_start()) due_changed_.notify_one();
     task.pool_->mutex_.assume_held();  // task.pool_ is this pool
     task.is_running_ = true;
     task.is_woken_ = false;
     lock.unlock();
-    const Result<NextStep> next = task.step_();
+    const Result<NextStep> next = [&] {
+      const AccountScope scope(*task.account_);
+      return task.step_();
+    }();
     lock.lock();
+    ready_.finish(task.account_->tenant(), (std::chrono::steady_clock::now() - now) / std::chrono::microseconds(1));
     task.is_running_ = false;
     after_step_locked(task, next);
     step_ended_.notify_all();
@@ -90,6 +99,7 @@ void BackgroundTask::stop() {
   MutexLock lock(pool_->mutex_);
   is_stopped_ = true;
   pool_->due_.erase({due_, this});
+  pool_->ready_.remove(account_->tenant(), this);
   pool_->step_ended_.wait(lock, [this]() REQUIRES(pool_->mutex_) { return !is_running_; });
 }
 

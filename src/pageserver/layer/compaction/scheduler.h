@@ -1,8 +1,9 @@
 // Scheduler has the thread pools on which all stores of a process flush, compact and upload. The number
 // of threads does not depend on the number of timelines.
 //
-// A pool runs one step of each ready task in turn, so a busy timeline cannot starve the others. A failing step is
-// logged once and retried after a delay that doubles up to five seconds. Safe from any thread.
+// A pool serves the tenant whose steps have taken the least time, and runs one step of each of its ready tasks in turn.
+// No tenant gets all threads. A failing step is logged once and retried after a delay that doubles up to five seconds.
+// Safe from any thread.
 
 #pragma once
 
@@ -17,6 +18,8 @@
 #include "common/base/result.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/machine_size.h"
+#include "common/base/accounts/tenant_account.h"
+#include "common/base/accounts/fair_queue.h"
 
 namespace helium::layer {
 
@@ -29,6 +32,7 @@ class BackgroundTask;
 class TaskPool {
  public:
   // `activity` names the pool's work in log messages. For example, "layer flush" gives "layer flush failed, retrying".
+  // One tenant may use `threads` threads, and the pool has one more.
   TaskPool(std::string activity, size_t threads);
   ~TaskPool();  // all tasks of the pool must be destroyed first
 
@@ -43,6 +47,7 @@ class TaskPool {
   Mutex mutex_;  // also guards the state of the tasks
   CondVar due_changed_, step_ended_;
   std::set<std::pair<TimePoint, BackgroundTask*>> due_ GUARDED_BY(mutex_);
+  FairQueue ready_ GUARDED_BY(mutex_);  // Tasks move here from due_ when their time has come.
   bool stopping_ GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_;
 };
@@ -51,8 +56,9 @@ class TaskPool {
 class BackgroundTask {
  public:
   // A task with a null `pool` never runs.
-  BackgroundTask(TaskPool* pool, TimelineId timeline, std::function<Result<NextStep>()> step)
-      : pool_(pool), timeline_(timeline), step_(std::move(step)) {}
+  BackgroundTask(TaskPool* pool, std::shared_ptr<TenantAccount> account, TimelineId timeline,
+                 std::function<Result<NextStep>()> step)
+      : pool_(pool), account_(std::move(account)), timeline_(timeline), step_(std::move(step)) {}
   ~BackgroundTask() { stop(); }
 
   void wake();  // Ensures that a step starts after this call. Does not shorten the retry delay after a failure.
@@ -61,6 +67,7 @@ class BackgroundTask {
  private:
   friend class TaskPool;
   TaskPool* const pool_;
+  const std::shared_ptr<TenantAccount> account_;
   const TimelineId timeline_;
   const std::function<Result<NextStep>()> step_;
   TaskPool::TimePoint due_ GUARDED_BY(pool_->mutex_);

@@ -11,6 +11,9 @@ Status VersionFilter::add(const Key& key, Version version, uint64_t share_id) {
   }
   if (visible_at_ >= options_.shadowed_from) return {};
   if (version.will_init) buffered_.clear();
+  // A page whose redo fails can have any number of records.
+  if (buffered_bytes_ > 4 << 20) HELIUM_TRY(write_buffer());
+  buffered_bytes_ = (buffered_.empty() ? 0 : buffered_bytes_) + sizeof(buffered_[0]) + version.bytes.size();
   chain_length_ = version.will_init ? 0 : chain_length_ + 1;
   buffered_.emplace_back(std::move(version), share_id);
   return {};
@@ -32,9 +35,13 @@ Status VersionFilter::flush_buffer(bool ends_key) {
       options_.interpreter = nullptr;
     }
   }
+  if (ends_key) chain_length_ = 0;
+  return write_buffer();
+}
+
+Status VersionFilter::write_buffer() {
   for (const auto& [version, share_id] : buffered_) HELIUM_TRY(output_.add(key_, version, share_id));
   buffered_.clear();
-  if (ends_key) chain_length_ = 0;
   return {};
 }
 

@@ -7,8 +7,8 @@
 //
 // An image gets the LSN of the newest record that it includes. If the interpreter cannot produce the image, the records
 // are kept.
-// It buffers the versions of one key between two retained LSNs, starting at the last one with will_init. Not thread
-// safe.
+// It buffers up to 4 MB of the versions of one key between two retained LSNs, starting at the last one with will_init.
+// Not thread safe.
 
 #pragma once
 
@@ -37,13 +37,15 @@ class VersionFilter {
 
  private:
   Status flush_buffer(bool ends_key);
+  Status write_buffer();
 
   Options options_;
   LayerOutput& output_;
   Key key_;
   Lsn visible_at_;  // the first retained LSN at which the versions in buffered_ are visible
   std::vector<std::pair<Version, uint64_t>> buffered_;  // buffered versions with their share ids
-  uint32_t chain_length_ = 0;  // number of records of key_ since its last version with will_init
+  uint32_t chain_length_ = 0;    // number of records of key_ since its last version with will_init
+  uint64_t buffered_bytes_ = 0;  // valid while buffered_ is not empty
   uint64_t images_ = 0;
 };
 

@@ -8,6 +8,7 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/read_tier.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::layer {
 
@@ -15,19 +16,6 @@ namespace {
 
 constexpr size_t kExtentsPerRequest = 8, kExtentsAheadMax = 128;
 constexpr int64_t kUnusedLayerSeconds = 24 * 3600;
-
-// Returns the most that one tenant may use if all together get `total`. What a small tenant does not use goes to the
-// others.
-uint64_t fair_share(const std::map<std::string_view, uint64_t>& used, uint64_t total) {
-  std::multiset<uint64_t> sizes;
-  for (const auto& [tenant, size] : used) sizes.insert(size);
-  for (size_t left = sizes.size(); const uint64_t size : sizes) {
-    if (size > total / left) return total / left;
-    total -= size;
-    --left;
-  }
-  return UINT64_MAX;
-}
 
 }  // namespace
 
@@ -59,7 +47,9 @@ void DiskBudget::shrink_to(uint64_t bytes, Victims victims) {
     if (used_bytes_ > bytes && now - layer->used_at_ > kUnusedLayerSeconds) layer->evict();
     by_tenant[layer->layer_context_->tenant] += layer->local_bytes_;
   }
-  const uint64_t share = fair_share(by_tenant, bytes);
+  std::vector<uint64_t> demands;
+  for (const auto& [tenant, used] : by_tenant) demands.push_back(used);
+  const uint64_t share = fair_share(std::move(demands), bytes);
   for (const auto& [use, layer] : by_use) {
     if (used_bytes_ <= bytes) return;
     if (uint64_t& used = by_tenant[layer->layer_context_->tenant]; used > share) used -= std::min(used, layer->evict());

@@ -179,7 +179,8 @@ Result<SharedBytes> LayerFile::value_of(const LayerHeader& header, const BlockCa
   }
   Result<ByteView> value = DataBlock(*target).value_at(entry.reference->value_offset, entry.value_size);
   if (!value) return fail(std::move(value).error().context(error_context("data block", entry.reference->block.offset)));
-  return SharedBytes(std::move(target), *value);
+  // Without the copy, each small version of one key could keep a different block in memory.
+  return target == block ? SharedBytes(block, *value) : SharedBytes::copy_of(*value);
 }
 
 Result<BlockCache::Block> LayerFile::single_filter_page() const {

@@ -95,6 +95,7 @@ Status LayerReader::read_coalesced(std::span<PinnedBlock> blocks) {
   for (PinnedBlock& block : blocks) {
     const ByteView sealed = ByteView(bytes).subspan(block.ref.offset - begin, block.ref.size);
     HELIUM_ASSIGN(Bytes raw, LayerFile::open_data_block(sealed, block.ref.offset));
+    if (raw.size() > kCoalescedReadBytes) continue;  // collect() reads such blocks one at a time, to bound the memory.
     block.bytes = std::make_shared<const Bytes>(std::move(raw));
     if (caching_ == Caching::kInsert || &block == &blocks_.back())
       file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);

@@ -1,6 +1,9 @@
 // ShardedLru is a map with a capacity in bytes that evicts the least recently used items. The caches of the process are
 // built on it.
 //
+// An item belongs to the tenant whose thread inserted it (AccountScope). While a tenant has less than half of an equal
+// share, its recently used items are not evicted.
+//
 // Values are copied in and out. A value larger than one shard's share of the capacity is not stored. Safe from any
 // thread.
 
@@ -14,6 +17,7 @@
 #include <utility>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/accounts/tenant_account.h"
 
 namespace helium::layer {
 
@@ -40,7 +44,10 @@ class ShardedLru {
     const auto found = shard.by_id.find(id);
     ++(found == shard.by_id.end() ? shard.misses : shard.hits);
     if (found == shard.by_id.end()) return std::nullopt;
-    if (use == CachePriority::kNormal) shard.items.splice(shard.items.begin(), shard.items, found->second);
+    if (use == CachePriority::kNormal) {
+      shard.items.splice(shard.items.begin(), shard.items, found->second);
+      found->second->protected_until = shard.round + kProtectedRounds;
+    }
     return found->second->value;
   }
 
@@ -52,18 +59,29 @@ class ShardedLru {
     Items evicted;  // freed after the lock is released
     const auto evict = [&](typename Items::iterator item) REQUIRES(shard.mutex) {
       shard.bytes -= item->bytes;
+      if ((shard.bytes_by_owner[item->owner] -= item->bytes) == 0) shard.bytes_by_owner.erase(item->owner);
       evicted.splice(evicted.end(), shard.items, item);
     };
     const MutexLock lock(shard.mutex);
     const auto [slot, is_new] = shard.by_id.try_emplace(id);
     if (!is_new) evict(slot->second);
-    while (shard.bytes + bytes > shard_capacity_) {
+    for (size_t skips_left = shard.items.size(); shard.bytes + bytes > shard_capacity_;) {
+      const Item& oldest = shard.items.back();
+      if (skips_left > 0 && shard.round < oldest.protected_until && shard.bytes_by_owner.size() > 1 &&
+          shard.bytes_by_owner[oldest.owner] <= shard_capacity_ / (2 * shard.bytes_by_owner.size())) {
+        --skips_left;
+        shard.items.splice(shard.items.begin(), shard.items, std::prev(shard.items.end()));
+        continue;
+      }
       shard.by_id.erase(shard.items.back().id);
       evict(std::prev(shard.items.end()));
     }
+    const TenantAccount* const owner = AccountScope::current();
     shard.bytes += bytes;
-    slot->second = shard.items.insert(use == CachePriority::kNormal ? shard.items.begin() : shard.items.end(),
-                                      Item{id, std::move(value), bytes});
+    shard.bytes_by_owner[owner] += bytes;
+    slot->second = shard.items.insert(
+        use == CachePriority::kNormal ? shard.items.begin() : shard.items.end(),
+        Item{id, std::move(value), bytes, owner, use == CachePriority::kNormal ? shard.round + kProtectedRounds : 0});
   }
 
   // Empties the shards that have had no lookup since the previous call, so that an idle process frees their memory.
@@ -71,10 +89,12 @@ class ShardedLru {
     for (Shard& shard : shards_) {
       Items evicted;  // freed after the lock is released
       const MutexLock lock(shard.mutex);
+      ++shard.round;
       const uint64_t lookups = shard.hits + shard.misses;
       if (std::exchange(shard.lookups_at_last_check, lookups) != lookups) continue;
       evicted.swap(shard.items);
       shard.by_id.clear();
+      shard.bytes_by_owner.clear();
       shard.bytes = 0;
     }
   }
@@ -95,10 +115,14 @@ class ShardedLru {
   // The estimated bookkeeping bytes per item: its list node, its hash map node and the shared_ptr control block of its
   // value.
   static constexpr uint64_t kItemOverhead = 120;
+  // An item counts as recently used for this many calls of clear_if_idle().
+  static constexpr uint64_t kProtectedRounds = 10;
   struct Item {
     Id id;
     Value value;
     uint64_t bytes;
+    const void* owner;
+    uint64_t protected_until;
   };
   using Items = std::list<Item>;
   struct Hash {
@@ -110,6 +134,8 @@ class ShardedLru {
     Items items GUARDED_BY(mutex);  // most recently used first
     std::unordered_map<Id, typename Items::iterator, Hash> by_id GUARDED_BY(mutex);
     uint64_t bytes GUARDED_BY(mutex) = 0;
+    std::unordered_map<const void*, uint64_t> bytes_by_owner GUARDED_BY(mutex);
+    uint64_t round GUARDED_BY(mutex) = 0;  // the number of calls of clear_if_idle()
     uint64_t hits GUARDED_BY(mutex) = 0;
     uint64_t misses GUARDED_BY(mutex) = 0;
     uint64_t lookups_at_last_check GUARDED_BY(mutex) = 0;

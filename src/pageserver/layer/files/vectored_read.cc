@@ -53,19 +53,17 @@ Status VectoredRead::search(const StoreSnapshot& snapshot, Lsn at) {
 }
 
 void VectoredRead::after_collect(KeyRead& read, bool is_finished) const {
-  read.is_deferred = keys_.size() > 1 && read.found.size() > kBatchedVersionsMax;
-  if (is_finished || read.is_deferred) finish_in_layer(read);
-  if (!read.is_deferred) return;
-  read.found = std::vector<Version>();
-  read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read together with other blocks");
+  if (is_finished) finish_in_layer(read);
+  read.is_deferred = read.bytes_left < 0 && (keys_.size() > 1 || !read.found.back().will_init);
+  if (read.is_deferred && keys_.size() > 1) read.found = std::vector<Version>();
 }
 
 void VectoredRead::search(const BlockCache::Block& owner, const DataBlock& block, Lsn after, Lsn at) {
   for (KeyRead& read : keys_) {
     if (!read.needs_versions_at(at)) continue;
-    const VersionQuery query{read.key, at, std::max(after, read.search_after()), until_};
+    const VersionQuery query = read.query(after, at, until_);
     bool is_finished = false;
-    for (size_t i = block.upper_bound({read.key, at}); i-- > 0 && !is_finished;) {
+    for (size_t i = block.upper_bound({read.key, query.at}); i-- > 0 && !is_finished;) {
       const EntryView entry = block.entry(i);
       if (entry.position.key != read.key || entry.position.lsn <= query.after) break;
       read.found.push_back({entry.position.lsn, entry.kind, entry.will_init, SharedBytes(owner, entry.value)});
@@ -77,8 +75,7 @@ void VectoredRead::search(const BlockCache::Block& owner, const DataBlock& block
 
 void VectoredRead::search(const MemLayer& layer) {
   for (KeyRead& read : keys_) {
-    if (read.needs_versions_at(at_))
-      after_collect(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
+    if (read.needs_versions_at(at_)) after_collect(read, layer.collect(read.query(Lsn(), at_, until_), read.found));
   }
 }
 
@@ -121,8 +118,7 @@ Status VectoredRead::search(const LayerMap& map, const LayoutEntry& entry, std::
   }
   for (KeyRead* read : filter_matches_) {
     ++read->files_visited;
-    Result<bool> is_finished =
-        file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
+    Result<bool> is_finished = file->collect(read->query(entry.covers.floor_lsn(), at, until_), read->found);
     if (!is_finished)
       HELIUM_TRY(finish_with_error(*read, std::move(is_finished).error()));
     else

@@ -23,9 +23,15 @@ struct KeyRead {
   std::optional<CachedVersion> cached;
   std::vector<Version> found;  // the versions found in layers, newest first
   Status status;
-  bool is_finished = false, is_deferred = false;
+  Lsn upto = Lsn::max();           // later versions are skipped; unlike the LSN of the read, it need not be retained
+  int64_t bytes_left = INT64_MAX;  // the memory that further versions may take
+  bool is_finished = false;
+  bool is_deferred = false;  // true if the read ended at its memory limit, so that `found` is incomplete
   uint32_t files_visited = 0, files_skipped = 0;
 
+  VersionQuery query(Lsn floor, Lsn at, Until until) {
+    return {key, std::min(at, upto), std::max(floor, search_after()), until, &bytes_left};
+  }
   Lsn search_after() const { return cached ? std::max(after, cached->checked_lsn) : after; }
   bool needs_versions_at(Lsn lsn) const { return !is_finished && lsn > search_after(); }
 };

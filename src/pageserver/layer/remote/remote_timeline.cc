@@ -11,7 +11,7 @@ RemoteTimeline::RemoteTimeline(StoreState& state, const StoreOptions& options, c
       stopping_(stopping),
       compactor_(compactor),
       uploader_(state, options, stopping),
-      upload_task_(options.scheduler && options.remote ? &options.scheduler->uploads : nullptr,
+      upload_task_(options.scheduler && options.remote ? &options.scheduler->uploads : nullptr, options.account,
                    state.map()->index.timeline_id, [this] { return upload_step(); }) {}
 
 void RemoteTimeline::stop() {
