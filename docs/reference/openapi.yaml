@@ -4136,9 +4136,12 @@ components:
         branch_logical_size_limit: {type: integer, description: 'The size quota of a branch in MB, or 0.'}
         branch_logical_size_limit_bytes: {type: integer, description: The same in bytes.}
         active_time: {type: integer, description: 'The same as `active_time_seconds`.'}
-        data_storage_bytes_hour: {type: integer, description: Always 0.}
+        synthetic_storage_size:
+          type: integer
+          description: The compressed size of all branches and their history, without retained WAL. It is measured once a minute.
+        data_storage_bytes_hour: {type: integer, description: That size multiplied by the hours for which it was stored this month.}
         cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
-        written_data_bytes: {type: integer, description: Always 0.}
+        written_data_bytes: {type: integer, description: The WAL that was written this month.}
         data_transfer_bytes: {type: integer, description: Always 0.}
         creation_source: {type: string, description: 'Always `helium`.'}
         region_id: {type: string, description: The only region.}
@@ -4270,7 +4273,7 @@ components:
           enum: [parent-data, schema-only]
           description: The value is `schema-only` for a schema-only or anonymized branch.
         cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
-        written_data_bytes: {type: integer, description: Always 0.}
+        written_data_bytes: {type: integer, description: The WAL that was written this month.}
         data_transfer_bytes: {type: integer, description: Always 0.}
         creation_source: {type: string, description: 'Always `helium`.'}
         created_at: {type: string, format: date-time, description: The time of creation.}

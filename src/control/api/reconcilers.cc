@@ -18,6 +18,7 @@
 #include "control/core/endpoints/adopted_copies.h"
 #include "control/features/sources/reconciler.h"
 #include "control/api/handlers/refreshes.h"
+#include "control/api/monitoring/storage_usage.h"
 
 namespace helium::api {
 namespace {
@@ -71,7 +72,13 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
     return jobs::remove_abandoned_computes(cluster);
   };
 
-  add("housekeeping", 1s, run_housekeeping, make_shared<control::Housekeeper>(engine, std::move(on_usage)),
+  const auto recorder = make_shared<StorageUsageRecorder>();
+  const auto on_running = [recorder, on_usage](const state::Endpoint& endpoint, double seconds) {
+    recorder->note_running(endpoint.tenant);
+    on_usage(endpoint, seconds);
+  };
+
+  add("housekeeping", 1s, run_housekeeping, make_shared<control::Housekeeper>(engine, on_running),
       make_shared<std::string>());
   add("nodes", 1s, nodes::maintain_nodes, make_shared<state::Revision>());
   add("derived access", 2s, end_grants_without_source);
@@ -103,6 +110,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
   add("audit log upload", 60s, upload_audit_log);
   add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));
   add("webhooks", 1s, control::start_due_deliveries, &engine);
+  add("storage usage", 60s, &StorageUsageRecorder::run_round, recorder);
   add("free memory", 60s, release_free_heap_memory);
 }
 

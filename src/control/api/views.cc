@@ -16,6 +16,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "common/state/source_endpoints.h"
+#include "control/api/monitoring/storage_usage.h"
 
 namespace helium::api {
 namespace {
@@ -32,7 +33,7 @@ void add_counters(json& view, const control::Usage& usage) {
   view["creation_source"] = "helium";
   view["active_time_seconds"] = std::llround(usage.active_seconds);
   for (const char* name : {"compute_time_seconds", "cpu_used_sec"}) view[name] = std::llround(usage.compute_seconds);
-  for (const char* name : {"written_data_bytes", "data_transfer_bytes"}) view[name] = 0;
+  view["data_transfer_bytes"] = 0;
 }
 
 json recovery_view(const Call& call, state::Instant deleted) {
@@ -127,6 +128,9 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
   const auto [month_begin, month_end] = control::period_containing(control::Period::kMonth, state::unix_millis());
   json view = state::project_settings_json(visible_settings(call, tenant));
   const int64_t size_limit = project.settings.quota.value_or(state::ProjectQuota()).logical_size_bytes.value_or(0);
+  const StorageUsage storage = or_throw(load_storage_usage(call.cluster, tenant.id));
+  uint64_t written_bytes = 0;
+  for (const auto& [branch, bytes] : storage.written_bytes) written_bytes += bytes;
   view.update({{"id", to_string(tenant.id)},
                {"name", project.name.empty() ? to_string(tenant.id) : project.name},
                {"platform_id", "helium"},
@@ -141,7 +145,9 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
                {"consumption_period_end", rfc3339(month_end)},
                {"owner_id", account_id(call)},
                {"org_id", people::organization_of(project)},
-               {"data_storage_bytes_hour", 0}});
+               {"synthetic_storage_size", storage.stored_bytes},
+               {"written_data_bytes", written_bytes},
+               {"data_storage_bytes_hour", std::llround(storage.byte_hours)}});
   add_times(view, project.created_at, project.updated_at);
   add_counters(view, control::total_usage(
                          or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, month_begin))));
@@ -153,6 +159,7 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
 json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines) {
   const state::TenantConfig& tenant = call.project();
   const TimelineId default_timeline = control::default_branch(tenant).id;
+  StorageUsage storage = or_throw(load_storage_usage(call.cluster, tenant.id));
   control::UsageByBranch usage =
       or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, state::unix_millis()));
   json views = json::array();
@@ -173,6 +180,7 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
                                          {"init_source", "parent-data"}});
     add_times(view, branch.created_at, branch.updated_at);
     add_counters(view, usage[branch.id]);
+    view["written_data_bytes"] = storage.written_bytes[branch.id];
     if (timeline->copy_root && !control::parent_of(tenant, *timeline)) view["init_source"] = "schema-only";
     if (const state::TimelineConfig* parent = control::parent_of(tenant, *timeline)) {
       view["parent_id"] = parent->branch.id;
