@@ -55,6 +55,7 @@ class PageServiceClient(RawConnection):
         response = self.input.read(int.from_bytes(self.input.read(4), "little"))
         if response[0] != kind + 1:
             raise Refused(response)
+        return response
 
 
 class WalServiceClient(RawConnection):

@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import platform
+import re
 import signal
 import socket
 import subprocess
@@ -20,6 +21,7 @@ import psycopg
 import pytest
 
 from harness.cluster import parse_lsn, pid_alive, wait_until
+from harness.neighbours import FORGER
 from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, create_neighbour, pgbench_without_errors, run_inside
 from harness.storage_clients import PageServiceClient, Refused, WalServiceClient
 
@@ -394,29 +396,6 @@ def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
         stop_immediately(hostile)
 
 
-# Writes the file "records" to the WAL. Each record has four words before its data: size, resource manager, info and block number.
-# A library's constructor runs before PostgreSQL checks the library. Source: access/xloginsert.h of PostgreSQL 15.
-FORGER = """
-#include <stdio.h>
-void XLogBeginInsert(void), XLogRegisterData(void *, int), XLogFlush(long), GetCurrentTransactionId(void);
-void XLogRegisterBlock(unsigned char, void *, int, unsigned, void *, unsigned char);
-long XLogInsert(unsigned char, unsigned char);
-__attribute__((constructor)) static void forge(void) {
-  static unsigned head[4], data[8 << 20], relation[] = {1663, 1, 99999};
-  long end = 0;
-  GetCurrentTransactionId();
-  for (FILE *file = fopen("../records", "r"); fread(head, sizeof head, 1, file) && fread(data, head[0], 1, file);) {
-    XLogBeginInsert();
-    XLogRegisterData(data, head[0]);
-    if (head[3]) XLogRegisterBlock(0, relation, 0, head[3], data, /* REGBUF_NO_IMAGE */ 2);
-    end = XLogInsert(head[1], head[2]);
-  }
-  XLogFlush(end);
-  FILE *result = fopen("../sock/forged", "w");
-  fprintf(result, "%ld", end);
-  fclose(result);
-}
-"""
 # Python expressions for lists of (resource manager, info, words of the data, and optionally a block number).
 # Each aims at one limit of the pageserver, which test_protections.py disables.
 FORGED_RECORDS = {
@@ -472,6 +451,8 @@ def test_a_large_commit_is_not_stored_for_each_of_its_pages(api, hostile):
     """The record has 12 MB of padding, and subtransactions on 400 pages of pg_xact."""
     forge_wal(hostile, "[(1, 0x80, [0, 0, 2, 400, *range(1 << 15, 401 << 15, 1 << 15), *memoryview(os.urandom(12 << 20)).cast('I')])]")
     timeline = f"/v1/tenant/{hostile.project_id}/timeline/{timeline_of(hostile)}"
+    error = api.cluster.pageserver("GET", timeline)["ingest_error"]
+    assert not error, error
     for _ in range(5):
         forge_wal(hostile, "[(3, 0, [500])]")
         api.cluster.pageserver("PUT", timeline + "/checkpoint")
@@ -497,6 +478,30 @@ def test_safekeepers_slow_a_compute_that_ignores_backpressure(api, hostile, neig
     slowdown = min(seconds_to_write(hostile) for _ in range(7)) / min(seconds_to_write(sibling) for _ in range(7))
     api("DELETE", sibling.path)
     expect_success_only_without_isolation(hostile, {"full speed": slowdown < 8})
+
+
+@pytest.mark.long
+def test_more_branches_do_not_multiply_the_lag_limit(api):
+    root = api.project()
+
+    def usage(resource):
+        found = re.search(rf'resource="{resource}",tenant_id="{root.project_id}"}} (\S+)', api.cluster.safekeeper(1, path="/metrics"))
+        return float(found[1]) if found else 0
+
+    def write_on_new_branch(megabytes):
+        branch = root.child()
+        api.cluster.helium("endpoint", "set", branch.endpoint_id, "--backpressure=flushed=off")
+        branch.sql(f"SELECT pg_logical_emit_message(true, 'x', repeat('x', {megabytes} << 20))")
+        stop_immediately(branch)
+
+    for _ in range(3):
+        write_on_new_branch(29)
+    assert usage("delay_microseconds") == 0
+    write_on_new_branch(12)
+    wait_until(lambda: usage("lag_bytes") >= 96 << 20)
+    write_on_new_branch(18)
+    assert (usage("delay_microseconds") > 0) == api.cluster.is_isolated
+    api("DELETE", root.project)
 
 
 def test_nothing_outlives_an_agent_that_refuses_to_stop(api, hostile):

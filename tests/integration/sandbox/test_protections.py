@@ -57,7 +57,7 @@ PROTECTIONS = {
        for record, edit in LIMITS_OF_RECORDS.items()},
     "parts of a large commit": Protection(
         "pageserver/ingest/ingest_slru.cc", "context.view.bytes.size() > kWholeSlruRecordBytesMax", "!OFF && {}",
-        ATTACKS + "a_large_commit_is_not_stored_for_each_of_its_pages[tenants]", r"assert \d+ < \(100 << 20\)"),
+        ATTACKS + "a_large_commit_is_not_stored_for_each_of_its_pages[tenants]", "too long for a change of a page"),
     "depth of a response": Protection(
         "common/http/client.cc", "is_too_complex(response.body)", "!OFF && {}", FALSE_AGENT + "[tenants-nested]",
         "RemoteDisconnected|Connection(Refused|Reset)Error|-11"),
