@@ -17,6 +17,7 @@ class LargeTable:
 
     def __init__(self, cluster, gigabytes):
         self.cluster, self.blocks = cluster, gigabytes * BLOCKS_PER_GIGABYTE
+        cluster.helium("config", "set", "pageserver-memory", "2GB")
         cluster.helium("stop")
         cluster.helium("start", env=failpoints.env(import_repeats_page=self.blocks))
         with StockServer(cluster.dir.parent / f"source{gigabytes}", cluster.first_port + 36).initdb() as source:

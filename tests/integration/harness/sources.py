@@ -104,16 +104,16 @@ class Followed(Branch):
     def status(self):
         return self.api("GET", self.project + "/source")["source"]
 
-    def wait_for(self, condition, what):
+    def wait_for(self, condition, what, timeout=120):
         try:
-            wait_until(lambda: condition(self.status()), 120, what)
+            wait_until(lambda: condition(self.status()), timeout, what)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.status()}") from None
 
-    def catch_up(self, primary):
+    def catch_up(self, primary, timeout=120):
         with primary.connect() as session:  # Only a commit makes sure that the end of a record is flushed.
             end = parse_lsn(session.execute("SELECT pg_logical_emit_message(true, 'test', '')::text").fetchone()[0])
-        self.wait_for(lambda status: status["state"] == "following" and parse_lsn(status["lsn"]) >= end, "the follower to catch up")
+        self.wait_for(lambda status: status["state"] == "following" and parse_lsn(status["lsn"]) >= end, "the follower to catch up", timeout)
 
     def follower_pid(self):
         [path] = self.cluster.repo.glob("endpoints/follower-*/compute_ctl.pid")
