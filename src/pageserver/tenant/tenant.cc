@@ -289,8 +289,12 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
   if (remote_objects.indexes.empty()) return local_only_error("timeline");
   if (remote_objects.is_deleted()) return {};
   const std::filesystem::path layers = dir(options_, id_) / "timelines" / to_string(id) / "layers";
-  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, remote_objects.newest());
+  layer::IndexFiles files;
+  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, remote_objects.newest(), &files);
   if (!index) {
+    // The store may have lost an edit file together with layers.
+    if (const auto entry = find_entry(id); !files.edit_files.empty() && entry && entry->timeline)
+      return local_only_error("the index of timeline");
     const ErrorCode code = index.error().code;
     const bool is_broken =
         code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kUnsupportedVersion;

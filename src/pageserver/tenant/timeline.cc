@@ -337,7 +337,7 @@ Status Timeline::ingest(const pg::WalRecordView& record) {
   return {};
 }
 
-Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
+Status Timeline::ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn) {
   const std::function<bool()> is_canceled = [this] { return closing_.load(); };
   // A record that lists files ends the batch, so that it waits for its turn without ingest_mutex_.
   std::optional<pg::WalRecordView> listing;
@@ -346,8 +346,10 @@ Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
     if (record && *record && Ingest::lists_files((*record)->bytes)) listing.swap(*record);
     return record;
   };
+  const Lsn before = decoder.record_end_lsn();
+  const auto has_turn = [&] { return long_turn != nullptr && *long_turn; };
   for (bool more = true; more;) {
-    HELIUM_TRY(wait_until_may_ingest(store_->account(), options_.limits, is_canceled));
+    if (!has_turn()) HELIUM_TRY(wait_until_may_ingest(store_->account(), options_.limits, is_canceled));
     HELIUM_ASSIGN(more, ingest_batch(next, decoder.unread_bytes()));
     if (listing) {
       HELIUM_ASSIGN(const auto turn,
@@ -355,7 +357,8 @@ Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
       HELIUM_TRY(ingest(*std::exchange(listing, std::nullopt)));
       more = true;
     }
-    HELIUM_TRY(freeze_if_due(Clock::now()));
+    if (has_turn() && decoder.record_end_lsn() != before) long_turn->reset();
+    if (!has_turn()) HELIUM_TRY(freeze_if_due(Clock::now()));
   }
   if (decoder.long_record_length() <= options_.limits.record_bytes()) return {};
   return exceeds_memory_budget(

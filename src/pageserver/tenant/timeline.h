@@ -145,7 +145,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // and freeze_if_due() runs after each batch. After an error, the earlier records remain ingested, and the decoder
   // must not be used again. It waits for the tenant's turns (ingest_turns.h), and fails with kInvalid if the decoder
   // has begun a record that exceeds StepLimits.
-  Status ingest_all(pg::WalStreamDecoder& decoder);
+  // If the caller has the turn for a long record, this releases it after that record, and does not wait before.
+  Status ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn = nullptr);
   // Checks the term history that a safekeeper announced against the ingested WAL. If they agree, it adopts the history
   // and returns true. If they differ before `commit_lsn`, the safekeeper's commit LSN, it returns kCorrupt (rule 6 in
   // docs/internals/invariants.md). If they differ only later, the safekeeper merely lags and the result is false. Its

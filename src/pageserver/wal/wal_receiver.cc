@@ -292,7 +292,7 @@ Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wa
                 fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
   const Lsn ingested_before = decoder.record_end_lsn();
   decoder.feed(wal.bytes);
-  const Status ingested = timeline_->ingest_all(decoder);
+  const Status ingested = timeline_->ingest_all(decoder, &turn);
   using enum ErrorCode;
   const bool is_bad_record =
       !ingested &&

@@ -93,7 +93,7 @@ def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two)
     two.expect_log("is missing")
     two.kill("ps1")
     two.helium("pageserver", "drain", "1")
-    for path in two.stored("layers", two.main_id):
+    for path in [*two.stored("layers", two.main_id), *two.repo.glob("pageserver_2/tenants/**/layers/*")]:  # The latter are hard links.
         path.unlink()
     assert "keeps its files" in two.run("pageserver", "start", "1").stderr
     two.migrate(1)

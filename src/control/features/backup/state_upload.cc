@@ -79,8 +79,10 @@ bool has_only_usage_changed(state::RecordStore& records, state::Revision since) 
   const Result<state::RecordChanges> outline = records.changes_since(since, {"none"});
   if (!outline || outline->is_complete) return false;
   bool is_usage = true;
-  const Result<state::RecordChanges> changes = records.changes_since(
-      since, {}, [&](const state::RecordChanges&, const state::Document& each) { is_usage &= each.kind == "usage"; });
+  const Result<state::RecordChanges> changes =
+      records.changes_since(since, {}, [&](const state::RecordChanges&, const state::Document& each) {
+        is_usage &= each.kind == "usage" || each.kind == "storage_usage";
+      });
   return changes && is_usage && changes->removed.empty();
 }
 

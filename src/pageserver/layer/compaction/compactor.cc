@@ -135,7 +135,9 @@ std::optional<StartedJob> Compactor::start(const Interpreter& interpreter, const
   if (error_ || running_.level0 || !running_.ranges.empty()) return std::nullopt;
   if (std::exchange(backoff_, 0) > 0)
     log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
-  if (map->index.layout.partitions.size() + planning_->live.blocks().forks() < options_.limits.remembered_items)
+  constexpr uint64_t kIdleListBytesMax = 64 << 20;  // Idle timelines must leave list memory for the tenant's jobs.
+  if (options_.account->used(Resource::kListMemoryBytes) > kIdleListBytesMax ||
+      map->index.layout.partitions.size() + planning_->live.blocks().forks() < options_.limits.remembered_items)
     planning_.reset();
   return std::nullopt;
 }

@@ -21,6 +21,7 @@ Result<std::vector<KeyRange>> LiveBlockCache::advance(const StoreReader& reader,
   const bool reads_all = has_grown || !after.is_valid() || changed.size() > 4 + blocks_.forks() / kForksPerLookup;
   LiveBlocks current;
   if (reads_all) {
+    blocks_.reservation.reset();
     HELIUM_ASSIGN(current, interpreter.live_blocks(KeyRange::all(), at));
   }
   std::vector<KeyRange> shrunk(after.is_valid() ? 0 : 1, KeyRange::all());

@@ -163,7 +163,7 @@ Result<bool> Uploader::upload_leases() {
   });
   if (!lacks_layers) return false;
   HELIUM_TRY(options_.remote->confirm_ownership());
-  spent_version_ = map->index.version;
+  spent_version_ = std::max(spent_version_, complete_index_->version);
   HELIUM_TRY(upload_index(*complete_index_));
   return true;
 }
