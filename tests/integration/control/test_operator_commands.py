@@ -22,7 +22,7 @@ def service_cluster():
         cluster = Cluster(f"{directory}/100% {'long' * 30}", start=False)
         cluster.environment = os.environ | {"PATH": f"{BIN}:{os.environ['PATH']}", "HELIUM_REPO_DIR": str(cluster.repo),
                                             "HELIUM_LISTEN": "127.0.0.1", "HELIUM_ADMIN_PASSWORD": "p@ss:w/rd %"}
-        service = subprocess.Popen([ROOT / "packaging" / "container_start", *cluster.port_options(), "--no-pgpass"],
+        service = subprocess.Popen([ROOT / "packaging" / "container_start", *cluster.port_options(), *cluster.quorum_options(), "--no-pgpass"],
                                    env=cluster.environment, stdout=subprocess.PIPE, text=True)
         try:
             assert "Helium runs\n" in service.stdout

@@ -68,10 +68,12 @@ def test_a_typo_in_the_configuration_is_reported_and_stops_no_wake(api):
     main = api.project()
     file = api.cluster.repo / "config.json"
     text = file.read_text()
+    safekeeper = text[text.index('"safekeepers"'):].partition("}")[0]
     try:
         for right, wrong, message in [('"auth": true', '"auht": true', "auht"), ('"auth": true,', "", "auth is missing"),
                                       ('"https_port": 0', '"https_port": 70000', "proxy.https_port must be"),
-                                      ('"id": 2', '"id": 7', "adds and removes"), ('"memory_budget": ""', '"memory_budget": "1XB"', "memory-budget"),
+                                      (safekeeper, safekeeper.replace('"id": 1', '"id": 7'), "adds and removes"),
+                                      ('"memory_budget": ""', '"memory_budget": "1XB"', "memory-budget"),
                                       ('"settings": {}', '"settings": {"work_mme": "1"}', "config set"), (",", "", "line 3")]:
             file.write_text(text.replace(right, wrong, 1))
             assert message in api.cluster.expect_error("restart")
