@@ -64,7 +64,7 @@ TEST(NodeReplacement, WithoutSurvivorsOneMachineRemainsThatKnowsNoAddressOfANode
   const state::ClusterConfig stored = state::decode_config(text).value();
   EXPECT_FALSE(stored.has_network());
   EXPECT_EQ(stored.last_node_id, 200u);
-  EXPECT_EQ(stored.active_safekeepers(), (std::vector<uint64_t>{201, 202, 203}));
+  EXPECT_EQ(stored.active_safekeepers(), (std::vector<uint64_t>{201}));
   EXPECT_EQ(stored.find_safekeeper(201)->pg_port, 5554);
   EXPECT_EQ(stored.pageservers.size(), 1u);
   EXPECT_EQ(config.tenants[1].pageserver, 201u);

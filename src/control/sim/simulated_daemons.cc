@@ -85,6 +85,7 @@ Result<json> SimulatedDaemons::serve_timeline(Call call) {
                 {"disk_consistent_lsn", end},
                 {"system_identifier", "1"}};
   };
+  if (call.route == "GET tenant/ID/usage") return json{{"timelines", json::object()}};
   if (call.route == "GET tenant/ID/timeline") {
     json list = json::array();
     for (const auto& [id, timeline] : timelines)

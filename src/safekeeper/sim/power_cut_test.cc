@@ -18,6 +18,7 @@
 #include "safekeeper/sim/sim_disk.h"
 #include "safekeeper/sim/wal_writer.h"
 #include "common/object_store/memory_store.h"
+#include "safekeeper/sim/segment_store.h"
 
 namespace helium::sim {
 namespace {
@@ -396,7 +397,7 @@ TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
 class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
  protected:
   void make_member_lag(Machine& machine) const {
-    machine.store = std::make_shared<MemoryStore>();
+    machine.store = std::make_shared<SegmentStore>();
     const WalDir dir(*machine.store, timeline_id());
     ASSERT_TRUE(machine.store->put(dir.segment_key(GetParam().first), retained_wal_, PutMode::kIfAbsent));
     ASSERT_TRUE(dir.put_horizon({horizon_, 1}));
