@@ -103,7 +103,9 @@ void World::expire_wal() {
   oracle.set_horizon({lsn, witness_term(owner.durable_history(), lsn)});
   trace("WAL expires: horizon {}, term {}", to_string(lsn), oracle.horizon().term);
   const WalDir dir(*store, timeline_id());
-  CHECK(store->put(dir.segment_key(pg::wal_segment_number(lsn)), segment, PutMode::kIfAbsent).has_value());
+  Bytes object(segment.begin(), segment.end());
+  object.resize(std::max<size_t>(object.size(), 160));  // Each read begins with the header of stored_segment.h.
+  CHECK(store->put(dir.segment_key(pg::wal_segment_number(lsn)), object, PutMode::kIfAbsent).has_value());
   CHECK(dir.put_horizon(oracle.horizon()).has_value());
   store->before = [this](auto, auto) {
     return has_faults() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "the object store is unavailable")
