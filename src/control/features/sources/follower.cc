@@ -173,11 +173,19 @@ Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant) 
   std::erase_if(followers, [](const state::Endpoint& each) { return !state::serves_source(each); });
   // A clean stop would save a cache that is removed next, while a cutover holds up the writers.
   std::vector<state::Endpoint> targets = followers;
-  std::erase_if(targets,
-                [](const state::Endpoint& each) { return each.name != state::target_primary_name(each.timeline); });
+  std::erase_if(targets, [](const state::Endpoint& each) { return !state::is_target_primary(each); });
   if (!targets.empty())
     (void)control::stop_computes(cluster, targets, node::StopMode::kImmediate, std::chrono::seconds(10));
   return followers.empty() ? Status() : control::remove_endpoints(cluster, followers);
+}
+
+Status pause_source_endpoints(state::Cluster& cluster, const TenantId& tenant) {
+  std::vector<state::Endpoint> followers, targets;
+  for (const state::Endpoint& each : control::endpoints_on(cluster, {tenant, {}}))
+    if (state::serves_source(each)) (each.is_follower() ? followers : targets).push_back(each);
+  if (!followers.empty()) HELIUM_TRY(control::remove_endpoints(cluster, followers));
+  targets = control::running_among(cluster, std::move(targets));
+  return targets.empty() ? Status() : control::force_stop_computes(cluster, targets, control::NodeMayWake::kNo);
 }
 
 }  // namespace helium::sources

@@ -25,6 +25,8 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
 
 // Stops and removes the project's followers and target primaries.
 Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant);
+// Removes the followers, but only stops the target primaries, so that their caches serve the backlog after the pause.
+Status pause_source_endpoints(state::Cluster& cluster, const TenantId& tenant);
 
 // Gives a timeline the source's roles and databases. The caller of this one must hold the cluster lock.
 Status stage_catalog_of_source(state::Cluster& cluster, const Source& source, TimelineId timeline);

@@ -114,7 +114,8 @@ struct SourceStep {
   }
 
   Status stop() {
-    HELIUM_TRY(remove_source_endpoints(cluster, source.tenant));
+    HELIUM_TRY(source.order.needs_copy ? remove_source_endpoints(cluster, source.tenant)
+                                       : pause_source_endpoints(cluster, source.tenant));
     if (!source.is_paused && may_run_command(300))
       (void)remove_from_source(cluster, source);  // The slot has no use until the next copy.
     return {};
