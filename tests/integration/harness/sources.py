@@ -151,6 +151,7 @@ def contents(connect):
                             "SET extra_float_digits = 3; SET bytea_output = hex; SET jit = off; SET max_parallel_workers_per_gather = 0")
             for name, in session.execute("SELECT oid::regclass::text FROM pg_class WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' "
                                          "AND (oid >= 16384 OR relname = 'pg_largeobject')").fetchall():
+                session.execute("SET search_path = pg_catalog, public")  # The planner inlines the functions of indexes, which may need it.
                 try:
                     found[database, name] = session.execute(f"SELECT count(*), sum({DIGEST}) FROM ONLY {name} r").fetchone()
                 except psycopg.errors.UndefinedFile:  # The type's library belongs to a test suite.
