@@ -4,17 +4,12 @@ import argparse
 import pathlib
 import statistics
 import sys
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "integration"))
 from harness.control_plane import ControlPlaneCluster  # noqa: E402
 from harness.directories import cluster_directory  # noqa: E402
 from harness.large_table import LargeTable  # noqa: E402
-
-
-def timed(action):
-    begin = time.monotonic()
-    return action(), time.monotonic() - begin
+from servers import timed  # noqa: E402
 
 
 def branch_and_wake(table):

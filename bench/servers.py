@@ -100,10 +100,14 @@ def sql(server, statement):
     return tool(server, "psql", "-XAtc", statement).stdout.strip()
 
 
-def measure_seconds(action, *arguments):
+def timed(action, *arguments):
+    """Returns the action's result and its seconds."""
     begin = time.perf_counter()
-    action(*arguments)
-    return time.perf_counter() - begin
+    return action(*arguments), time.perf_counter() - begin
+
+
+def measure_seconds(action, *arguments):
+    return timed(action, *arguments)[1]
 
 
 def processes(server):

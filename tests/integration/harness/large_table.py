@@ -1,12 +1,11 @@
 """A table of any size that needs little space. Each page has one row, whose column n is the page's number."""
 
 import json
-import pathlib
 import random
-import re
 
 from harness import failpoints
 from harness.control_plane import Branch
+from harness.memory import peak_megabytes
 from harness.stock_server import StockServer
 
 BLOCKS_PER_GIGABYTE = 131072
@@ -53,4 +52,4 @@ class LargeTable:
         assert (totals["rows_added"], totals["rows_removed"]) == (len(chosen), len(chosen)), diff
 
     def pageserver_peak_megabytes(self):
-        return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{self.cluster.pid('pageserver')}/status").read_text())[1]) // 1024
+        return peak_megabytes(self.cluster.pid("pageserver"))

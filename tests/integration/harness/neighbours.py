@@ -16,6 +16,7 @@ import urllib.error
 import psycopg
 
 from harness.cluster import parse_lsn, wait_until
+from harness.memory import peak_megabytes
 from harness.storage_clients import PageServiceClient, Refused
 
 # Writes the file "records" to the WAL. Each record has four words before its data: size, resource manager, info and block number.
@@ -174,10 +175,6 @@ def gaps(project):
 
 NEIGHBOURS = [bulk_load, random_reads, unread_responses, all_connections, long_message, long_forged_record, database_copies,
               failing_page, gaps]
-
-
-def peak_megabytes(pid):
-    return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
 
 
 class SmallProject(Project):
