@@ -116,7 +116,9 @@ def workload(uri, directory, options):
     result = {"load": 1 / measure_seconds(load, uri, options.scale), "written": bytes_written(directory) - before}
     psql(uri, "VACUUM ANALYZE pgbench_accounts, pgbench_tellers, pgbench_branches")
     run("pgbench", "-i", "-Ip", uri)
-    return result | {"reads": tps(uri, options.seconds, "-S"), "tpcb": tps(uri, 3 * options.seconds), "scan": 1 / measure_seconds(psql, uri, SCAN)}
+    result |= {"reads": tps(uri, options.seconds, "-S"), "tpcb": tps(uri, 3 * options.seconds), "scan": 1 / measure_seconds(psql, uri, SCAN)}
+    print(f"load {1 / result['load']:.0f} s, point reads {result['reads']:.0f}/s, TPC-B {result['tpcb']:.0f}/s, scan {1 / result['scan']:.1f} s", flush=True)
+    return result
 
 
 def measure_large(directory, options):
