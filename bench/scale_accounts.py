@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """Measures a small project's page reads beside each heavy or hostile neighbour. The target is at most twice its p99 alone.
 
-The neighbour's PostgreSQL and the clients run on the same machine, so the result includes the wait for a processor."""
+The neighbour's PostgreSQL and the clients run on the same machine, so the result includes their waits for a processor.
+With --realtime-client, the measuring client does not wait, as if it ran on another machine."""
 
 import argparse
+import os
 import pathlib
 import statistics
 import sys
@@ -36,7 +38,10 @@ def main(argv):
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--small", action="store_true", help="measure only one neighbour, briefly")
     parser.add_argument("--neighbours", nargs="+", choices=names, default=names)
+    parser.add_argument("--realtime-client", action="store_true", help="run the measuring client at real-time priority (needs root)")
     options = parser.parse_args(argv)
+    if options.realtime_client:
+        os.sched_setscheduler(0, os.SCHED_FIFO | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     print("| neighbour | reads | p99 alone, µs | p99 beside it, µs | ratio | growth of the pageserver, MB | of the safekeeper, MB |")
     print("| --- |" + " ---: |" * 6)
     for name in ["gaps"] if options.small else options.neighbours:

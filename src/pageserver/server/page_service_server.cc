@@ -14,6 +14,7 @@
 #include "common/pg/page/page.h"
 #include "common/wire/term_range.h"
 #include "common/io/sandbox_port.h"
+#include "pageserver/server/time_slice.h"
 #include <unistd.h>
 
 namespace helium::pageserver {
@@ -112,8 +113,8 @@ struct PageServiceServer::Job {
 };
 
 size_t PageServiceServer::default_connections_max() {
-  return std::max(1000L,
-                  std::min(sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE) / (4 << 20), sysconf(_SC_OPEN_MAX) / 4));
+  return std::max(1000L, std::min(static_cast<long>(layer::own_machine_size().memory_bytes / (4 << 20)),
+                                  sysconf(_SC_OPEN_MAX) / 4));
 }
 
 PageServiceServer::PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics, Clock::duration timeout,
@@ -275,8 +276,12 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
     send(connection, encode_error_reply(0, std::move(status).error()));
     return;
   }
-  const AccountScope scope(connection->timeline->store()->account());
+  TenantAccount& account = connection->timeline->store()->account();
+  const AccountScope scope(account);
+  TimeSliceChoice time_slice;
   while (true) {
+    if (const auto slice = time_slice.update(account.used(Resource::kPagesServed), Clock::now()))
+      set_time_slice(*slice);
     AccountScope::count_step();
     if (!connection->input.has_next() || connection->pending_output.size() >= kMaxPendingOutputBytes)
       flush_pending_output(connection);
