@@ -13,6 +13,8 @@
 #include "common/base/threads/for_each.h"
 #include "node/endpoints/agents.h"
 #include "node/endpoints/frozen_records.h"
+#include "node/endpoints/freezer.h"
+#include "node/limits/frozen_memory.h"
 
 namespace helium::node {
 namespace {
@@ -87,31 +89,41 @@ std::vector<std::string> choose_caches_to_remove(const SavedCaches& caches, uint
 }
 
 CacheShares divide_cache_budget(uint64_t budget_bytes, CacheUsage usage) {
-  uint64_t left = budget_bytes - std::min(usage.fixed + std::min(usage.saved, budget_bytes / 4), budget_bytes / 2);
+  uint64_t frozen = std::accumulate(usage.frozen.begin(), usage.frozen.end(), uint64_t{0});
+  uint64_t left =
+      budget_bytes - std::min(usage.fixed + std::min(usage.saved + frozen, budget_bytes / 4), budget_bytes / 2);
   const uint64_t running = std::min(left, std::accumulate(usage.running.begin(), usage.running.end(), uint64_t{0}));
   std::ranges::sort(usage.running, std::greater());
   for (; usage.running.size() > 1 && usage.running.back() < left / usage.running.size(); usage.running.pop_back())
     left -= usage.running.back();
-  return {std::max(left / std::max<uint64_t>(usage.running.size(), 1), kCacheShareBytesMin),
-          budget_bytes - std::min(budget_bytes, running + usage.fixed)};
+  const uint64_t idle_bytes = budget_bytes - std::min(budget_bytes, running + usage.fixed);
+  const std::vector<size_t> stopped = limits::frozen_over_budget(usage.frozen, idle_bytes);
+  for (const size_t index : stopped) frozen -= usage.frozen[index];
+  return {std::max(left / std::max<uint64_t>(usage.running.size(), 1), kCacheShareBytesMin), idle_bytes - frozen,
+          stopped};
 }
 
 // An agent forgets a limit that is not repeated, so an endpoint with a small cache needs no request.
 uint64_t CacheBudget::limit_running(const state::ClusterDir& cluster, const std::set<std::string>& names,
                                     uint64_t budget_bytes) const {
   CacheUsage usage{.saved = total_bytes_ - unlogged_bytes_, .fixed = unlogged_bytes_};
+  std::set<std::string> unfrozen = names;
+  const std::vector<FrozenRecord> frozen = list_frozen(cluster);
+  for (const FrozenRecord& each : frozen) {
+    unfrozen.erase(each.name);
+    // A stopping endpoint must not displace further ones. Its cache counts again when it is saved.
+    usage.frozen.push_back(each.is_stopping ? 0 : running_cache_bytes(cluster, each.name));
+  }
   std::vector<std::string> running;
-  for (const std::string& name : names) {
+  for (const std::string& name : unfrozen) {
     const uint64_t bytes = running_cache_bytes(cluster, name);
     if (bytes == 0 || !process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
-    if (is_frozen(cluster, name)) {
-      usage.fixed += bytes;
-    } else {
-      usage.running.push_back(bytes);
-      running.push_back(name);
-    }
+    usage.running.push_back(bytes);
+    running.push_back(name);
   }
   const CacheShares shares = divide_cache_budget(budget_bytes, usage);
+  for (const size_t index : shares.frozen_to_stop)
+    stop_frozen(cluster, frozen[index].name, "its cache exceeds the cache budget");
   std::vector<state::Endpoint> near_limit;
   for (size_t i = 0; i < running.size(); ++i) {
     if (usage.running[i] < shares.each_running_bytes / 2) continue;

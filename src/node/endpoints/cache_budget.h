@@ -30,31 +30,33 @@ inline constexpr uint64_t kCacheShareBytesMin = 64 << 20;
 struct CacheUsage {
   std::vector<uint64_t> running;
   uint64_t saved = 0;
-  uint64_t fixed =
-      0;  // The caches of frozen endpoints, and saved ones with unlogged tables. They are not part of `saved`.
+  uint64_t fixed = 0;              // The saved caches with unlogged tables. They are not part of `saved`.
+  std::vector<uint64_t> frozen{};  // The most recently frozen endpoint comes first.
 };
 
 struct CacheShares {
   uint64_t each_running_bytes = 0, all_saved_bytes = 0;
+  std::vector<size_t> frozen_to_stop{};  // Indexes into CacheUsage::frozen.
 };
 
 // Divides the budget. All running endpoints get the same limit, which includes what the smaller ones do not use. They
-// displace saved caches until those have a quarter of the budget, and together they can always have half of it. The
-// function is pure.
+// displace frozen and saved caches until those have a quarter of the budget, and together they can always have half of
+// it. Frozen caches displace saved ones. The function is pure.
 CacheShares divide_cache_budget(uint64_t budget_bytes, CacheUsage usage);
 
 class CacheBudget {
  public:
   // Reports that the endpoint runs or has just stopped, so that its cache is examined again. Thread safe.
   void on_endpoint_used(const std::string& name);
-  // Limits running caches and removes saved ones until the budget is met, which can take seconds. One thread calls it
-  // periodically. The next call repeats whatever has failed.
+  // Limits running caches, stops frozen endpoints and removes saved caches until the budget is met, which can take
+  // seconds. One thread calls it periodically. The next call repeats whatever has failed.
   void enforce(const state::ClusterDir& cluster);
 
  private:
   // Examines one endpoint's cache again. Returns true if it has changed.
   bool update(const state::ClusterDir& cluster, const std::string& name);
-  // Sends their limit to those of the endpoints that are near it. Returns the bytes that all saved caches may have.
+  // Sends their limit to those of the endpoints that are near it, and stops frozen ones that do not fit. Returns the
+  // bytes that all saved caches may have.
   uint64_t limit_running(const state::ClusterDir& cluster, const std::set<std::string>& names,
                          uint64_t budget_bytes) const;
   Status remove(const state::ClusterDir& cluster, const std::string& name);

@@ -30,5 +30,15 @@ TEST(CacheBudget, RunningEndpointsShareWhatTheOthersLeave) {
   EXPECT_EQ(divide_cache_budget(0, {{1, 1}}).each_running_bytes, kCacheShareBytesMin);
 }
 
+TEST(CacheBudget, FrozenEndpointsThatDoNotFitAreStopped) {
+  using Indexes = std::vector<size_t>;
+  const CacheShares alone = divide_cache_budget(100, {.running = {}, .saved = 50, .frozen = {200, 40, 40, 40}});
+  EXPECT_EQ(alone.frozen_to_stop, (Indexes{0, 3}));
+  EXPECT_EQ(alone.all_saved_bytes, 20u);
+  const CacheShares beside_running = divide_cache_budget(100, {.running = {500}, .frozen = {20, 20}});
+  EXPECT_EQ(beside_running.frozen_to_stop, Indexes{1});
+  EXPECT_EQ(beside_running.all_saved_bytes, 5u);
+}
+
 }  // namespace
 }  // namespace helium::node

@@ -54,11 +54,8 @@ void stop_over_budget(const state::ClusterDir& cluster, const limits::EndpointGr
   std::vector<uint64_t> used_bytes;
   for (const FrozenRecord& each : records)
     used_bytes.push_back(cgroups.at(each.name).usage().value_or(limits::GroupUsage()).used_bytes);
-  for (const size_t index : limits::frozen_over_budget(used_bytes, budget_bytes)) {
-    const std::string& name = records[index].name;
-    if (const auto lock = lock_freezer(cluster, name, Timeout(0)); lock && is_frozen(cluster, name))
-      stop_paused(cluster, name, "its memory is needed");
-  }
+  for (const size_t index : limits::frozen_over_budget(used_bytes, budget_bytes))
+    stop_frozen(cluster, records[index].name, "its memory is needed");
 }
 
 void free_memory_beside(const state::ClusterDir& cluster, const limits::EndpointGroups& groups,
@@ -121,6 +118,11 @@ std::optional<std::string> pause_flag(const state::ClusterDir& cluster, const st
 
 void free_frozen_memory(const state::ClusterDir& cluster, const limits::EndpointGroups& groups, double units) {
   if (!frozen_names(cluster).empty()) free_memory_beside(cluster, groups, groups.measure(), units);
+}
+
+void stop_frozen(const state::ClusterDir& cluster, const std::string& name, std::string_view reason) {
+  if (const auto lock = lock_freezer(cluster, name, Timeout(0)); lock && is_frozen(cluster, name))
+    stop_paused(cluster, name, reason);
 }
 
 Result<bool> resume_or_stop(const state::ClusterDir& cluster, const state::Endpoint& endpoint,

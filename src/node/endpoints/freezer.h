@@ -18,6 +18,9 @@ std::optional<std::string> pause_flag(const state::ClusterDir& cluster, const st
 // Signals the oldest frozen endpoints to stop, until the others fit beside a further guarantee of `units`.
 void free_frozen_memory(const state::ClusterDir& cluster, const limits::EndpointGroups& groups, double units);
 
+// Signals a frozen endpoint to stop cleanly, unless a client is waking it. `reason` is a clause for the log.
+void stop_frozen(const state::ClusterDir& cluster, const std::string& name, std::string_view reason);
+
 // Makes a paused endpoint serve again, if its agent has started with an equivalent of `registration`, the machine has
 // the capacity, and no other primary has been elected. Otherwise it stops the endpoint and returns false. Returns
 // kUnavailable if the safekeepers do not respond, and the endpoint then stays paused.

@@ -12,7 +12,7 @@ import pytest
 
 from harness import cgroups, failpoints
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
-from harness.control_plane import QuorumCluster
+from harness.control_plane import QuorumCluster, as_admin
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.sandboxes import isolation_options
 
@@ -101,6 +101,25 @@ def test_a_frozen_endpoint_looks_suspended_and_wakes_with_the_same_processes(api
     freeze(main)
     api.cluster.helium("config", "set", "postgres.work_mem", "7MB")
     assert (main.sql("SHOW work_mem"), main.sql("TABLE unlogged")) == ("7MB", 1) and main.agent_pid() != pid
+
+
+@pytest.mark.long
+def test_the_cache_budget_stops_the_oldest_frozen_endpoint(api):
+    older, newer = api.project(), api.project()
+    for branch in older, newer:
+        branch.sql("CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 4000)")
+        as_admin(branch, "CHECKPOINT")
+    old_pid, new_pid = freeze(older), freeze(newer)
+
+    def cache_megabytes():
+        return sum(path.stat().st_blocks for path in api.cluster.repo.glob("endpoints/*/*cache/blocks")) >> 11
+
+    budget = cache_megabytes() * 3 // 4
+    api.cluster.helium("config", "set", "cache-budget", f"{budget}MB")
+    wait_until(lambda: not pid_alive(old_pid) and not (older.dir / "kept_cache/blocks").exists(), 60, "the removal of a cache")
+    assert cache_megabytes() <= budget
+    assert (newer.sql("SELECT count(*) FROM t"), newer.agent_pid()) == (4000, new_pid)
+    assert older.sql("SELECT count(*) FROM t") == 4000
 
 
 @pytest.mark.long
