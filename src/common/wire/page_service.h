@@ -40,7 +40,7 @@
 namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
-inline constexpr uint16_t kPageServiceVersion = 4;         // The current version. A client sends its own in Hello.
+inline constexpr uint16_t kPageServiceVersion = 5;         // The current version. A client sends its own in Hello.
 inline constexpr uint16_t kPageServiceVersionMin = 4;      // The oldest client version that a server accepts.
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
@@ -196,7 +196,7 @@ struct ProgressReply {
   Lsn received_lsn;
   Lsn flushed_lsn;
   Lsn uploaded_lsn;              // Also 0 if the pageserver no longer owns the tenant and has stopped uploading.
-  uint32_t compaction_debt = 0;  // The number of excess layer files that wait for compaction.
+  uint32_t compaction_debt = 0;  // Since version 5: the number of excess layer files that wait for compaction.
   friend bool operator==(const ProgressReply&, const ProgressReply&) = default;
 };
 

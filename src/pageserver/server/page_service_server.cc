@@ -363,7 +363,7 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   else if (Status allowed = connection->check_may_serve(); !allowed)
     frames = encode_error_reply(id, std::move(allowed).error());
   else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
-    frames = encode(handle_progress(tenants_, *connection->timeline, *progress));
+    frames = encode(handle_progress(tenants_, *connection->timeline, *progress, connection->hello.version));
   else if (can_serve_inline(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
     frames = try_serve_inline(*connection, request);
   if (frames)
