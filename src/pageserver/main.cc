@@ -13,6 +13,7 @@
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
+#include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/base/pg_version.h"
 #include "common/base/quantity.h"
@@ -175,7 +176,8 @@ Result<int> run(Arguments arguments) {
   options.timeline.checkpoint_timeout = std::chrono::seconds(arguments.checkpoint_timeout_s);
   options.timeline.check_redo = arguments.check_redo;
   options.timeline.metrics = metrics;
-  options.store.freeze_bytes = options.timeline.checkpoint_distance_bytes;
+  if (!failpoint_is_set(Failpoint::kLayerFreezeBytes))
+    options.store.freeze_bytes = options.timeline.checkpoint_distance_bytes;
   HELIUM_TRY(set_storage_options(arguments, marker, options));
 
   HELIUM_ASSIGN(const std::unique_ptr<Tenants> tenants, Tenants::open(options));

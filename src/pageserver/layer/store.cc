@@ -14,6 +14,7 @@ StoreOptions StoreOptions::defaults() {
   if (const uint64_t bytes = failpoint_number(Failpoint::kLayerFreezeBytes).value_or(0)) options.freeze_bytes = bytes;
   if (const uint64_t bytes = failpoint_number(Failpoint::kLayerPartitionBytes).value_or(0)) {
     options.limits.job_bytes = options.limits.job_bytes / options.limits.partition_bytes * bytes;
+    options.inline_index_bytes = options.inline_index_bytes * bytes / options.limits.partition_bytes;
     options.limits.partition_bytes = bytes;
   }
   options.block_cache = BlockCache::process_wide();
