@@ -92,7 +92,7 @@ Result<ClusterImage> ClusterImage::open_backup(const fs::path& data_dir, BackupP
 // Finds the end of the shutdown checkpoint record. Reads page by page, because the record may continue in the next
 // segment.
 Status ClusterImage::find_end_lsn() {
-  pg::WalStreamDecoder decoder(control_.checkpoint_lsn(), pg_version_);
+  pg::WalStreamDecoder decoder(control_.checkpoint_lsn(), pg_version_, pg::LongRecords::kHeaderOnly);
   while (!end_lsn_.is_valid()) {
     const Lsn at = decoder.fed_lsn();
     const std::string name = pg::wal_segment_name(control_.checkpoint().this_tli, pg::wal_segment_number(at));

@@ -18,7 +18,7 @@ constexpr size_t kCheckChunk = 1024 * 1024;
 class Checker {
  public:
   Checker(const WalToCheck& wal, const ReadWal& read, const std::function<void(const pg::WalRecordView&)>& on_record)
-      : wal_(wal), read_(read), on_record_(on_record), decoder_(wal.start_lsn) {
+      : wal_(wal), read_(read), on_record_(on_record), decoder_(wal.start_lsn, 0, pg::LongRecords::kHeaderOnly) {
     result_.first = result_.end = wal.start_lsn;
   }
 
@@ -36,7 +36,7 @@ class Checker {
     const std::optional<Lsn> start = find_start();
     if (!start) return false;
     result_.first = result_.end = *start;
-    decoder_ = pg::WalStreamDecoder(*start);
+    decoder_ = pg::WalStreamDecoder(*start, 0, pg::LongRecords::kHeaderOnly);
     return true;
   }
 

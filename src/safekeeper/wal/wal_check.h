@@ -46,7 +46,7 @@ struct WalCheckResult {
   std::optional<WalDamage> damage;
 };
 
-// Checks the WAL, and calls `on_record` for each valid record in order.
+// Checks the WAL, and calls `on_record` for each valid record in order. Of a long record, it gets only the header.
 WalCheckResult check_wal(const WalToCheck& wal, const ReadWal& read,
                          const std::function<void(const pg::WalRecordView&)>& on_record = {});
 
