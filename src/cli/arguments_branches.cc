@@ -71,18 +71,22 @@ void add_lifecycle_commands(const Command& timeline) {
       HELIUM_ADMIN_ACTION(promote_timeline, branch), "Name of the branch.");
 
   static admin::RecoverArguments recovery;
+  constexpr const char* kSkipHelp =
+      "End the branch at a missing or damaged object of its WAL, or at a record that the pageserver refuses.";
   add_command(timeline, "recover",
               "Continue a branch that has lost most of its safekeepers, from the WAL that is left. Without "
               "--accept-loss, only print what may be lost.",
               HELIUM_ADMIN_ACTION(recover_timeline, recovery))
       .option("branch", recovery.branch_name, "Name of the branch.", kRequired)
       .project(recovery.tenant_id)
+      .flag("--skip-damaged", recovery.skips_damaged, kSkipHelp)
       .flag("--accept-loss", recovery.accepts_loss,
             "Give up the commits that only the lost or stopped safekeepers have.");
   add_command(timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
               HELIUM_ADMIN_ACTION(adopt_timeline, recovery))
       .option("timeline-id", recovery.timeline_id, "ID of the timeline.", kRequired)
       .project(recovery.tenant_id)
+      .flag("--skip-damaged", recovery.skips_damaged, kSkipHelp)
       .option("--branch-name", recovery.branch_name, "Name of the new branch.", kRequired);
 }
 

@@ -242,9 +242,9 @@ Status disable_sso(state::Cluster& cluster, const PeopleOptions& options);
 
 struct RecoverArguments {
   std::string tenant_id, branch_name, timeline_id;
-  bool accepts_loss = false;
+  bool accepts_loss = false, skips_damaged = false;
 };
-HELIUM_FIELDS(RecoverArguments, tenant_id, branch_name, timeline_id, accepts_loss)
+HELIUM_FIELDS(RecoverArguments, tenant_id, branch_name, timeline_id, accepts_loss, skips_damaged)
 Status confirm_restore(state::Cluster& cluster);
 // Both return kCorrupt if the backup is damaged. An empty `project` stands for all projects.
 Status scrub_store(state::Cluster& cluster, const std::string& project);

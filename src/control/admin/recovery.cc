@@ -68,7 +68,8 @@ Status confirm_restore(state::Cluster& cluster) {
 Status recover_timeline(state::Cluster& cluster, const RecoverArguments& arguments) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, arguments.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, arguments.branch_name));
-  HELIUM_TRY(restore::recover_branch(cluster, {tenant->id, branch->id}, arguments.accepts_loss));
+  HELIUM_TRY(
+      restore::recover_branch(cluster, {tenant->id, branch->id}, arguments.accepts_loss, arguments.skips_damaged));
   print_line("Run 'helium start' to start the safekeepers and the branch's endpoints.");
   return {};
 }
@@ -80,7 +81,7 @@ Status adopt_timeline(state::Cluster& cluster, const RecoverArguments& arguments
     HELIUM_ASSIGN(const state::TenantConfig* known, clients::find_tenant(cluster.config, arguments.tenant_id));
     tenant = known->id;
   }
-  return restore::adopt_timeline(cluster, {*tenant, timeline}, arguments.branch_name);
+  return restore::adopt_timeline(cluster, {*tenant, timeline}, arguments.branch_name, arguments.skips_damaged);
 }
 
 Status rebuild_timeline(state::Cluster& cluster, const std::string& branch_name, const std::string& tenant_id) {

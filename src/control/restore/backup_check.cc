@@ -60,6 +60,9 @@ Result<Recovery> decode_checked_timeline(const state::TenantConfig* tenant, cons
   HELIUM_ASSIGN(recovery.end_lsn, wire::json_field(item, "end_lsn", parse_lsn));
   recovery.kind = recovery.end_timeline == recovery.timeline ? Recovery::Kind::kContinued : Recovery::Kind::kMovedBack;
   recovery.problem = describe_gap(item.value("gap_lsn", ""));
+  if (const std::string budget = item.value("needed_memory_budget", ""); !budget.empty())
+    recovery.problem +=
+        fmt::format("{}a WAL record needs a memory-budget of {}", recovery.problem.empty() ? "" : ", and ", budget);
   recovery.last_commit_time = wire::json_field<std::string>(item, "last_commit_time").value_or("");
   return recovery;
 }

@@ -57,7 +57,7 @@ Status set_closed(state::Cluster& cluster, const TenantTimelineId& id, bool is_c
 
 // Replaces the timeline with a successor. It stays closed until then, so that no primary commits on it if its
 // safekeepers come back.
-Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id) {
+Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id, bool skips_damaged) {
   {
     // The lock waits for a launch that is in progress, so that its compute is stopped below.
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_timeline(cluster, id.timeline));
@@ -80,7 +80,8 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
   for (const state::TimelineConfig& each : cluster.config.find_tenant(id.tenant)->timelines) {
     if (each.id != id.timeline && !each.branch.is_history()) others.push_back(each.id);
   }
-  HELIUM_ASSIGN(const Recovery recovery, replay_stored_wal(cluster.config, id, others, {.purpose = "recover"}));
+  HELIUM_ASSIGN(const Recovery recovery,
+                replay_stored_wal(cluster.config, id, others, {.purpose = "recover", .skips_damaged = skips_damaged}));
   if (recovery.kind == Recovery::Kind::kMovedBack) {
     const state::TimelineConfig* ancestor = cluster.config.find_timeline({id.tenant, recovery.end_timeline});
     if (ancestor != nullptr && !ancestor->branch.is_history())
@@ -155,7 +156,7 @@ Status register_timeline(state::Cluster& cluster, const TenantTimelineId& id, co
 
 }  // namespace
 
-Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool accepts_loss) {
+Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool accepts_loss, bool skips_damaged) {
   const state::TimelineConfig timeline = *cluster.config.find_timeline(id);
   if (!cluster.object_store())
     return fail(ErrorCode::kInvalid, "a recovery needs an object store, and this cluster has none",
@@ -175,10 +176,11 @@ Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool 
                 "nothing. Otherwise run this command with --accept-loss, which also drops the branch's replication "
                 "slots.");
   }
-  return continue_on_successor(cluster, id);
+  return continue_on_successor(cluster, id, skips_damaged);
 }
 
-Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const std::string& branch_name) {
+Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const std::string& branch_name,
+                      bool skips_damaged) {
   HELIUM_TRY(clients::check_safekeeper_majority(cluster.config));
   const state::TimelineConfig* known = cluster.config.find_timeline(id);
   if (known != nullptr && (!known->branch.is_closed || known->branch_name != branch_name))
@@ -187,7 +189,7 @@ Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const
   if (known == nullptr) HELIUM_TRY(register_timeline(cluster, id, branch_name));
   const state::TimelineConfig timeline = *cluster.config.find_timeline(id);
   HELIUM_ASSIGN(const WalCopies copies, find_wal_copies(cluster, id.tenant, timeline, IfStopped::kFail));
-  if (!copies.is_complete) return continue_on_successor(cluster, id);
+  if (!copies.is_complete) return continue_on_successor(cluster, id, skips_damaged);
   Recovery recovery{.timeline = id.timeline, .generation = copies.membership.generation};
   for (const wire::Member& member : copies.membership.members) recovery.members.push_back(member.id);
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {

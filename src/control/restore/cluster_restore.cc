@@ -175,6 +175,17 @@ Status mark_started_purges(state::ClusterConfig& config, state::StateStore& stor
   return {};
 }
 
+// Resolves RestoreOptions::projects_without_wal.
+Result<std::set<TenantId>> find_tenants_without_wal(state::ClusterConfig config, const RestoreOptions& options) {
+  std::set<TenantId> tenants;
+  for (const std::string& project : options.projects_without_wal) {
+    if (project.empty()) return fail(ErrorCode::kInvalid, "--skip-wal-of needs the name or id of a project");
+    HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(config, project));
+    tenants.insert(tenant->id);
+  }
+  return tenants;
+}
+
 struct Backup {
   backup::DownloadedState state;
   state::ClusterConfig config;
@@ -233,6 +244,7 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   // Read the marker first. If it is unchanged at the end, the original has not run since the state was downloaded.
   HELIUM_ASSIGN(const std::optional<MarkerRecord> original, read_marker(*store, options.key.cluster_id));
   HELIUM_ASSIGN(Backup found, download_backup(*store, options.key));
+  HELIUM_TRY(find_tenants_without_wal(found.config, options));
   const state::ClusterConfig uploaded = found.config;
   const bool had_network = uploaded.has_network();
   if (!had_network) {
@@ -311,14 +323,14 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
 }
 
 Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, const state::TenantConfig& tenant,
-                                                 const RestoreOptions& options) {
+                                                 const RestoreOptions& options, bool skips_wal) {
   HELIUM_ASSIGN(state::Cluster own, state::Cluster::open());  // The attach stores its number, and other threads do too.
   const Status attached = clients::attach_tenant(own, tenant.id, tenant.pageserver);
   // A tenant that is absent from the store was being created or purged. Otherwise its timelines report the error.
   if (!attached && attached.error().code != ErrorCode::kNotFound && !options.skips_damaged)
     return fail(Error(attached.error()).context("project " + clients::project_label(cluster.config, tenant.id)));
   if (tenant.project.is_purging) return std::vector<Recovery>();
-  return recover_tenant(cluster, tenant, {"restore", options.accepts_loss, options.skips_damaged});
+  return recover_tenant(cluster, tenant, {"restore", options.accepts_loss, options.skips_damaged, skips_wal});
 }
 
 // An interrupted restore may have left daemons that are still starting, and start_daemons() does not wait for those.
@@ -337,6 +349,7 @@ Status start_storage(const state::Cluster& cluster) {
 
 Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record,
                         const Marker& marker) {
+  HELIUM_ASSIGN(const std::set<TenantId> without_wal, find_tenants_without_wal(cluster.config, options));
   HELIUM_TRY(state::sync_state_files(cluster));
   HELIUM_TRY(start_storage(cluster));
   if (cluster.config.has_network()) {
@@ -350,7 +363,8 @@ Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, 
   const state::SharedList<state::TenantConfig> tenants = cluster.config.tenants;
   std::vector<std::vector<Recovery>> recoveries(tenants.size());
   HELIUM_TRY(for_each_project("Recovering", tenants.size(), [&](size_t index) -> Status {
-    HELIUM_ASSIGN(recoveries[index], attach_and_recover(cluster, tenants[index], options));
+    HELIUM_ASSIGN(recoveries[index],
+                  attach_and_recover(cluster, tenants[index], options, without_wal.contains(tenants[index].id)));
     return {};
   }));
   return cluster.update([&](state::ClusterConfig& config) -> Status {

@@ -17,6 +17,7 @@ struct RestoreOptions {
   bool accepts_loss = false, skips_damaged = false;
   // This machine as the new first node, if other nodes have survived. An empty zone means that of the lost first node.
   state::NodeConfig node{};
+  std::vector<std::string> projects_without_wal{};  // The names or ids of projects whose stored WAL is not replayed.
 };
 
 struct RestoreReport {

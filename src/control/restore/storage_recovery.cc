@@ -146,22 +146,33 @@ class TenantRecovery {
 
   // Like replay_stored_wal(), but takes the WAL of complete ancestors from their safekeepers.
   Result<Recovery> replay(const TimelineId& id) {
-    std::vector<TimelineId> complete;
+    std::vector<TimelineId> excluded;
     for (const auto* each = tenant_.find_timeline(id); each != nullptr;
          each = tenant_.find_timeline(each->ancestor_id.value_or(TimelineId()))) {
-      if (is_complete(each->id)) complete.push_back(each->id);
+      if (options_.skips_wal || is_complete(each->id)) excluded.push_back(each->id);
     }
     std::set<TimelineId> awaited;
     while (true) {
-      HELIUM_ASSIGN(Recovery recovery, replay_stored_wal(config_, {tenant_.id, id}, complete, options_));
-      if (recovery.kind != Kind::kMovedBack || !is_complete(recovery.end_timeline)) return recovery;
+      HELIUM_ASSIGN(Recovery recovery, replay_stored_wal(config_, {tenant_.id, id}, excluded, options_));
+      if (recovery.kind != Kind::kMovedBack || !is_complete(recovery.end_timeline) || options_.skips_wal)
+        return recovery;
       // A complete ancestor that is still too short was itself put back in time, and the branch point is lost.
       if (!awaited.insert(recovery.end_timeline).second) return recovery;
-      const Survey& ancestor = surveys_.at(recovery.end_timeline);
-      HELIUM_TRY(retry_request([&] {
-        return clients::wait_until_current(config_, tenant_.id, with_members_of(*ancestor.timeline, ancestor.copies));
-      }));
+      HELIUM_TRY(wait_for_ancestor(surveys_.at(recovery.end_timeline)));
     }
+  }
+
+  Status wait_for_ancestor(const Survey& ancestor) const {
+    Status status = retry_request([&] {
+      return clients::wait_until_current(config_, tenant_.id, with_members_of(*ancestor.timeline, ancestor.copies));
+    });
+    if (status) return status;
+    const auto seen = clients::pageserver_timeline(config_, {tenant_.id, ancestor.timeline->id});
+    if (seen && !seen->ingest_error.empty()) status.error().message += " (" + seen->ingest_error + ")";
+    status.error().hint = fmt::format(
+        "Run this command again. If the ingest cannot continue, add '--skip-wal-of {} --accept-loss'. The branch then begins where the ingest has stopped.",
+        to_string(tenant_.id));
+    return status;
   }
 
   Status decide(const Survey& survey) {
@@ -261,25 +272,34 @@ Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const Ten
   for (const TimelineId& each : excluded)
     request["exclude"].push_back(nlohmann::json{{"timeline_id", to_string(each)}});
   while (true) {
-    HELIUM_ASSIGN(const nlohmann::json response, retry_request([&] {
-                    return clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/ingest_stored_wal",
-                                                    request, clients::kBulkTimeout);
-                  }));
+    Result<nlohmann::json> replayed = retry_request([&] {
+      return clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/ingest_stored_wal", request,
+                                      clients::kBulkTimeout);
+    });
+    if (!replayed && !options.skips_damaged && !is_retryable(replayed.error())) {
+      std::string& hint = replayed.error().hint;
+      hint += hint.empty() ? "" : " Then run this command again. ";
+      hint += "To give up the branch's commits from there on, add --skip-damaged.";
+    }
+    HELIUM_ASSIGN(const nlohmann::json response, std::move(replayed));
     HELIUM_ASSIGN(const Lsn end_lsn, clients::lsn_field(response, "end_lsn"));
     const Lsn stored_lsn = clients::lsn_field(response, "stored_lsn").value_or(Lsn());
     if (!response.value("done", false)) {
-      print_progress("{}: WAL up to {} of {} ...", describe_branch(config, id), to_string(end_lsn),
-                     to_string(stored_lsn));
+      print_progress("{} ({}): WAL up to {} of {} ...", describe_branch(config, id), to_string(id.tenant),
+                     to_string(end_lsn), to_string(stored_lsn));
       continue;
     }
     HELIUM_ASSIGN(const TimelineId end_timeline, wire::json_field(response, "end_timeline_id", parse_timeline_id));
-    const std::string gap = describe_gap(response.value("gap_lsn", ""));
+    std::string problem = describe_gap(response.value("gap_lsn", ""));
+    if (response.contains("record_error")) problem = "the pageserver could not " + response.value("record_error", "");
+    if (problem.empty() && stored_lsn > end_lsn)
+      problem = options.skips_wal ? "its WAL was skipped" : "an object of its WAL is missing or damaged";
     return Recovery{.kind = end_timeline == id.timeline ? Kind::kContinued : Kind::kMovedBack,
                     .timeline = id.timeline,
                     .end_timeline = end_timeline,
                     .end_lsn = end_lsn,
                     .last_commit_time = wire::json_field<std::string>(response, "last_commit_time").value_or(""),
-                    .problem = gap.empty() && stored_lsn > end_lsn ? "an object of its WAL is missing or damaged" : gap,
+                    .problem = problem,
                     .purpose = options.purpose};
   }
 }

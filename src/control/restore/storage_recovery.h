@@ -32,6 +32,7 @@ struct RecoveryOptions {
   std::string purpose;        // See Recovery::successor_id().
   bool accepts_loss = false;  // If false, a timeline that may have lost commits is a kInvalid error.
   bool skips_damaged = false;
+  bool skips_wal = false;  // If true, a timeline ends where the pageserver is, and no stored WAL is replayed.
 };
 // Makes the pageserver replay the timeline's WAL from the object store. Returns a kContinued or kMovedBack recovery,
 // whose successor does not exist yet. It also replays the ancestors as far as necessary. It skips the timelines in

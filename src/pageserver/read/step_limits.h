@@ -12,6 +12,10 @@ namespace helium::pageserver {
 struct StepLimits {
   // A budget below the default does not lower the limits, so every pageserver can ingest what one with the default can.
   static StepLimits for_budget(uint64_t budget_bytes) { return {std::max(budget_bytes, StepLimits().budget_bytes)}; }
+  // Returns a value of memory-budget, such as "2GB", that admits a record of this length.
+  static std::string budget_for_record(uint64_t bytes) {
+    return std::to_string((bytes - 1) / StepLimits().record_bytes() + 1) + "GB";
+  }
 
   uint64_t budget_bytes = 1 << 30;
 
@@ -23,9 +27,9 @@ struct StepLimits {
 
 // Returns kInvalid with a message that names the setting. `what` is a clause such as "the branch has more than 5
 // files".
-inline std::unexpected<Error> exceeds_memory_budget(const std::string& what) {
+inline std::unexpected<Error> exceeds_memory_budget(const std::string& what, const std::string& size = "SIZE") {
   return fail(ErrorCode::kInvalid, what + ", which is more than the pageserver's memory-budget allows",
-              "Raise it with 'helium config set memory-budget SIZE', and restart the pageserver.");
+              "Raise it with 'helium config set memory-budget " + size + "', and restart the pageserver.");
 }
 
 }  // namespace helium::pageserver

@@ -9,6 +9,7 @@
 #include "common/redo/xact_record.h"
 #include "pageserver/format.h"
 #include "pageserver/layer/remote/remote_tenant.h"
+#include "pageserver/read/step_limits.h"
 #include "pageserver/read/values.h"
 #include "pageserver/layer/remote/fsck.h"
 #include "common/object_store/segment_verifier.h"
@@ -136,9 +137,10 @@ Status check_claim_and_config(const layer::RemoteTenant& remote, BackupCheck& ch
   return note_damage(config, remote.config_prefix(), check, /*blocks_restore=*/false);
 }
 
-// Reads the stored WAL after end.lsn, and advances `end` record by record.
+// Reads the stored WAL after check.end.lsn, and advances check.end record by record.
 Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, const layer::TimelineIndex& index,
-                              RecoveryEnd& end) {
+                              BackupCheck& check) {
+  RecoveryEnd& end = check.end;
   HELIUM_ASSIGN(const TimelineMetadata metadata, decode_timeline_metadata(index.metadata));
   if (metadata.state) end.lsn = metadata.state->last_record_lsn;
   HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, id, end.lsn));
@@ -150,10 +152,21 @@ Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, co
   }
   pg::WalStreamDecoder decoder(end.lsn, metadata.pg_version, pg::LongRecords::kShortened);
   pg::DecodedRecord record;
+  bool is_in_excess_record = false;  // Only the checksum of such a record is verified, so that it needs no memory.
+  const auto restart_decoder = [&](bool at_excess_record) {
+    is_in_excess_record = at_excess_record;
+    decoder = pg::WalStreamDecoder(end.lsn, metadata.pg_version,
+                                   at_excess_record ? pg::LongRecords::kHeaderOnly : pg::LongRecords::kShortened);
+  };
   const auto check_fed_records = [&]() -> Status {
     while (true) {
       HELIUM_ASSIGN(const auto view, decoder.next());
       if (!view) return {};
+      if (is_in_excess_record) {
+        end.lsn = view->end_lsn;
+        restart_decoder(false);
+        return {};
+      }
       HELIUM_TRY(pg::decode_record(view->bytes, metadata.pg_version, record));
       end.lsn = view->end_lsn;
       const std::optional<int64_t> time = redo::xact_end_time(record);
@@ -171,6 +184,10 @@ Status check_wal_after_layers(ObjectStore& store, const TenantTimelineId& id, co
     decoder.feed(piece->wal);
     if (Status checked = check_fed_records(); !checked)
       return fail(std::move(checked).error().context(fmt::format("check object '{}'", piece->key)));
+    if (decoder.long_record_length() > StepLimits().record_bytes()) {
+      check.excess_record_bytes = std::max(check.excess_record_bytes, decoder.long_record_length());
+      restart_decoder(true);
+    }
   }
 }
 
@@ -220,7 +237,7 @@ Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, con
       return each.blocks_restore && each.key.starts_with(wal_key);
     };
     if (std::ranges::none_of(check.damage, ends_wal))
-      HELIUM_TRY(note_damage(check_wal_after_layers(*store, {tenant, id}, *index, check.end), wal_key, check));
+      HELIUM_TRY(note_damage(check_wal_after_layers(*store, {tenant, id}, *index, check), wal_key, check));
   }
   if (checks.empty())
     return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), tenant));
@@ -243,6 +260,8 @@ std::string format_backup_checks(const BackupChecks& checks) {
             {{"key", each.key}, {"problem", each.problem}, {"blocks_restore", each.blocks_restore}});
     }
     timelines.back()["has_intact_layers"] = check.has_intact_layers;
+    if (check.excess_record_bytes > 0)
+      timelines.back()["needed_memory_budget"] = StepLimits::budget_for_record(check.excess_record_bytes);
   }
   return nlohmann::json{{"timelines", timelines}}.dump(2, ' ', false, nlohmann::json::error_handler_t::replace);
 }

@@ -17,6 +17,7 @@ nlohmann::json to_json(const TimelineId& requested, const RecoveryEnd& end) {
     fields["last_commit_time"] = text.substr(0, text.rfind('+')) + "Z";
   }
   if (end.gap_lsn) fields["gap_lsn"] = to_string(*end.gap_lsn);
+  if (!end.record_error.empty()) fields["record_error"] = end.record_error;
   return fields;
 }
 

@@ -4,6 +4,7 @@
 
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <string>
 
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
@@ -18,6 +19,7 @@ struct RecoveryEnd {
   std::optional<Timestamp> last_commit_time;
   // Where a gap begins that ends the WAL, if the upload of a segment was unfinished while later ones had arrived.
   std::optional<Lsn> gap_lsn = std::nullopt;
+  std::string record_error{};  // Why the record after `lsn` could not be ingested, if that has ended the WAL.
 };
 
 // Returns the fields that docs/reference/pageserver-api.md describes, for the recovery of the timeline `requested`.

@@ -12,7 +12,7 @@ namespace {
 // Ingests the timeline's own stored WAL until it ends or reaches `upto`. Returns false if the deadline came first. The
 // timeline's WalReceiver must be paused.
 Result<bool> ingest_objects(Timeline& timeline, StoredWalReader& reader, Lsn upto, const StoredWalRequest& request,
-                            Lsn& read_end) {
+                            Lsn& read_end, std::string& record_error) {
   HELIUM_ASSIGN(const Lsn start, timeline.start_ingest());
   // The stored WAL must continue the WAL from which the layers were built (rule 6 in docs/internals/invariants.md).
   const auto unless_skipped = [&](auto object) {
@@ -29,8 +29,14 @@ Result<bool> ingest_objects(Timeline& timeline, StoredWalReader& reader, Lsn upt
     if (!piece) break;
     decoder.feed(piece->wal);
     read_end = decoder.fed_lsn();
-    if (Status ingested = timeline.ingest_all(decoder); !ingested)
-      return fail(std::move(ingested).error().context(fmt::format("ingest object '{}'", piece->key)));
+    Status ingested = timeline.ingest_all(decoder, nullptr, request.deadline);
+    if (ingested) continue;
+    const Error error = std::move(ingested).error().context(fmt::format("ingest object '{}'", piece->key));
+    if (error.code == ErrorCode::kCanceled && Clock::now() > request.deadline) return false;
+    const bool is_temporary = is_retryable(error) || error.code == ErrorCode::kIo || error.code == ErrorCode::kCanceled;
+    if (is_temporary || !request.stop_at_gap) return fail(error);
+    record_error = error.message;
+    break;
   }
   return true;
 }
@@ -47,17 +53,20 @@ Result<StoredWalProgress> ingest_with_ancestors(Tenant& tenant, ObjectStore& sto
   }
   HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, timeline->id(), timeline->disk_consistent_lsn()));
   bool is_done = true;
+  std::string record_error;
   Lsn read_end = timeline->last_record_lsn();
   if (!request.excluded.contains(id) && timeline->last_record_lsn() < std::min(upto, reader.stored_lsn())) {
     HELIUM_TRY(entry.receiver->run_paused([&]() -> Status {
-      HELIUM_ASSIGN(is_done, ingest_objects(*timeline, reader, upto, request, read_end));
+      HELIUM_ASSIGN(is_done, ingest_objects(*timeline, reader, upto, request, read_end, record_error));
       return {};
     }));
   }
   const Lsn end = timeline->last_record_lsn();
   // If damage has ended the WAL, a later gap is not the cause.
-  const auto unfinished = reader.has_gap_at(read_end) ? reader.unfinished_upload_from(read_end) : std::nullopt;
-  return StoredWalProgress{is_done, {id, end, std::nullopt, unfinished}, std::max(end, reader.stored_lsn())};
+  const auto unfinished =
+      record_error.empty() && reader.has_gap_at(read_end) ? reader.unfinished_upload_from(read_end) : std::nullopt;
+  return StoredWalProgress{
+      is_done, {id, end, std::nullopt, unfinished, record_error}, std::max(end, reader.stored_lsn())};
 }
 
 // No safekeeper may be left from which the WAL could be ingested again after a crash, so the layers must have it.

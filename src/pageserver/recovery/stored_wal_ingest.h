@@ -18,8 +18,10 @@
 namespace helium::pageserver {
 
 struct StoredWalRequest {
-  Clock::time_point deadline;  // After this time, the call returns as soon as it has made some progress.
-  bool stop_at_gap = false;    // If true, a missing or unreadable object ends the WAL, and later ones are ignored.
+  // After this time, the call returns as soon as it has made some progress or the tenant's ingest is paused.
+  Clock::time_point deadline;
+  // If true, the WAL ends at a missing or unreadable object, and at a record that cannot be ingested.
+  bool stop_at_gap = false;
   // The stored WAL of these timelines is not ingested. List every timeline that keeps its safekeepers. A segment does
   // not say which terms wrote it, so ingesting it could leave a term history that contradicts that of the safekeepers.
   std::set<TimelineId> excluded{};

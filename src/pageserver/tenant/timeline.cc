@@ -337,8 +337,9 @@ Status Timeline::ingest(const pg::WalRecordView& record) {
   return {};
 }
 
-Status Timeline::ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn) {
-  const std::function<bool()> is_canceled = [this] { return closing_.load(); };
+Status Timeline::ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn,
+                            Clock::time_point deadline) {
+  const std::function<bool()> is_canceled = [&] { return closing_ || Clock::now() > deadline; };
   // A record that lists files ends the batch, so that it waits for its turn without ingest_mutex_.
   std::optional<pg::WalRecordView> listing;
   const auto next = [&] {
@@ -362,7 +363,8 @@ Status Timeline::ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>
   }
   if (decoder.long_record_length() <= options_.limits.record_bytes()) return {};
   return exceeds_memory_budget(
-      fmt::format("the WAL record after {} has {} bytes", decoder.record_end_lsn(), decoder.long_record_length()));
+      fmt::format("the WAL record after {} has {} bytes", decoder.record_end_lsn(), decoder.long_record_length()),
+      StepLimits::budget_for_record(decoder.long_record_length()));
 }
 
 Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wal) {

@@ -146,7 +146,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // must not be used again. It waits for the tenant's turns (ingest_turns.h), and fails with kInvalid if the decoder
   // has begun a record that exceeds StepLimits.
   // If the caller has the turn for a long record, this releases it after that record, and does not wait before.
-  Status ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn = nullptr);
+  // It fails with kCanceled instead of waiting for a turn after `deadline`.
+  Status ingest_all(pg::WalStreamDecoder& decoder, std::shared_ptr<void>* long_turn = nullptr,
+                    Clock::time_point deadline = Clock::time_point::max());
   // Checks the term history that a safekeeper announced against the ingested WAL. If they agree, it adopts the history
   // and returns true. If they differ before `commit_lsn`, the safekeeper's commit LSN, it returns kCorrupt (rule 6 in
   // docs/internals/invariants.md). If they differ only later, the safekeeper merely lags and the result is false. Its

@@ -97,13 +97,17 @@ class Project:
 
     def forge(self, records):
         """Returns the ingest error, if there is one."""
+        return self.wait_for_ingest(self.write_forged(records))
+
+    def write_forged(self, records):
+        """Returns the LSN at which the records end."""
         directory = self.endpoint.dir
         subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", directory / "forger.so"], input=FORGER.encode(), check=True)
         (directory / "records").write_bytes(b"".join(records))
         with contextlib.suppress(psycopg.Error):
             self.endpoint.sql("LOAD '../forger.so'")
         (directory / "records").unlink()
-        return self.wait_for_ingest(int((directory / "sock/forged").read_text()))
+        return int((directory / "sock/forged").read_text())
 
 
 def bulk_load(project):

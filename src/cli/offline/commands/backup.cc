@@ -180,7 +180,11 @@ void add_backup_commands(CommandLine& line) {
           "--dry-run", arguments.is_dry_run,
           "Only read and verify the backup, and print the last uploaded commit of each branch. This is safe while the "
           "cluster runs.")
-      .flag("--skip-damaged", options.skips_damaged, "Restore what is intact although objects are missing or damaged.")
+      .flag("--skip-damaged", options.skips_damaged,
+            "Restore what is intact although objects are missing or damaged, or the pageserver refuses a WAL record.")
+      .option(
+          "--skip-wal-of", options.projects_without_wal,
+          "Name or id of a project whose WAL takes too long to replay. It loses the commits that are not replayed yet.")
       .option("--pg-distrib-dir", options.machine.pg_distrib_dir,
               "Directory with the PostgreSQL installations on this machine. Default: that of the original.")
       .option("--address", options.node.host,

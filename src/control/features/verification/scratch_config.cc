@@ -13,7 +13,12 @@ state::ClusterConfig scratch_config(const state::ClusterConfig& original, const 
   config.isolation = original.isolation;
   config.disk_reserve_bytes = original.disk_reserve_bytes;
   config.storage_broker = {ports[0], ports[1]};
-  config.pageservers = {{.port = ports[2], .http_port = ports[3], .disk_budget = "1GB", .memory_budget = "256MB"}};
+  // The memory budget decides which WAL records a pageserver accepts, so it must be that of a real restore.
+  config.pageserver_memory_bytes = original.pageserver_memory_bytes;
+  config.pageservers = {{.port = ports[2],
+                         .http_port = ports[3],
+                         .disk_budget = "1GB",
+                         .memory_budget = original.pageserver_of(id).memory_budget}};
   config.safekeepers = state::make_safekeepers(1, ports[4], ports[5]);
 
   const state::TenantConfig& source = *original.find_tenant(id);
