@@ -85,6 +85,35 @@ TEST_F(SmallLimits, ExcessVersionsPauseOnlyTheirTenant) {
   EXPECT_TRUE(timeline_->checkpoint()) << "a paused tenant must be able to flush";
 }
 
+// Each call gives up at once if it has to wait.
+TEST_F(SmallLimits, APausedTenantFinishesItsLongRecordAndReturnsTheTurn) {
+  pg::testing::StreamWriter writer(next_start_);
+  writer.append_record(commit(1001).build(last_start_));
+  pg::WalStreamDecoder decoder(next_start_, 15);
+  decoder.feed(writer.wal());
+  charge_ingest(*store_options_.account, 0, 1'000'000'000);
+  EXPECT_FALSE(timeline_->ingest_all(decoder, nullptr, {}));
+  std::shared_ptr<void> turn = std::make_shared<int>();
+  EXPECT_TRUE(timeline_->ingest_all(decoder, &turn, {}));
+  EXPECT_EQ(timeline_->last_record_lsn(), writer.end());
+  EXPECT_FALSE(turn);
+}
+
+TEST_F(SmallLimits, AnIdleTimelineFreesItsListsWhenTheTenantHoldsMany) {
+  timeline_options_.limits = {};
+  store_options_.limits.remembered_items = 0;
+  ingest(full_page(kRel, 0, 1));
+  restart();
+  TenantAccount& account = *store_options_.account;
+  while (timeline_->store()->compactor().run_job({Lsn::max()}).value()) {
+  }
+  ASSERT_GT(account.used(Resource::kListMemoryBytes), 0u);
+  auto of_other_timelines = account.reserve(Resource::kListMemoryBytes, 100 << 20, UINT64_MAX);
+  EXPECT_FALSE(timeline_->store()->compactor().run_job({}).value());
+  of_other_timelines.reset();
+  EXPECT_EQ(account.used(Resource::kListMemoryBytes), 0u);
+}
+
 TEST_F(SmallLimits, AScanHoldsOneLargeFileAtATime) {
   constexpr size_t kFileBytes = 5 << 20;
   for (uint32_t xid = 1001; xid <= 1012; ++xid) {

@@ -13,6 +13,10 @@
 #include "pageserver/testing/test_timeline.h"
 #include "common/pg/wal/wal_build.h"
 #include "common/object_store/memory_store.h"
+#include "common/object_store/stored_segment.h"
+#include "common/pg/testing.h"
+#include "pageserver/recovery/stored_wal_ingest.h"
+#include "pageserver/tenant/progress.h"
 
 namespace helium::pageserver {
 namespace {
@@ -170,6 +174,61 @@ TEST_F(Owners, AFormerOwnerStillReadsButNeitherPublishesNorDeletes) {
   use(*b);
   EXPECT_EQ(fill_of(kRel, 0, first_), 7);
   EXPECT_TRUE(publish().has_value());
+}
+
+TEST_F(Owners, AnOwnerKeepsItsFilesUntilItHasReplacedALostEditFile) {
+  options_.store.inline_index_bytes = 0;
+  options_.store.scheduler = nullptr;
+  auto a = start("a");
+  use(*a);
+  ASSERT_TRUE(publish());
+  ASSERT_TRUE((*a->tenant(tenant_))->check_all_in_store());
+  const std::vector<ObjectInfo> objects = *objects_->list("tenants/");
+  for (const ObjectInfo& each : objects) ASSERT_TRUE(!each.key.contains("/edits.") || objects_->remove(each.key));
+  EXPECT_FALSE((*a->tenant(tenant_))->check_all_in_store());
+  timeline_.reset();
+  a.reset();
+  use(*(a = start("a")));
+  ASSERT_TRUE(publish());
+  EXPECT_TRUE((*a->tenant(tenant_))->check_all_in_store());
+}
+
+TEST_F(Owners, AClientOfVersion4GetsNoCompactionDebt) {
+  options_.store.limits.level0_files_slow = 0;
+  const auto a = start("a");
+  use(*a);
+  EXPECT_GT(handle_progress(*a, *timeline_, {}, wire::kPageServiceVersion).compaction_debt, 0u);
+  EXPECT_EQ(handle_progress(*a, *timeline_, {}, 4).compaction_debt, 0u);
+}
+
+// The store has the timeline's current segment and the one after the next, whose upload began before that of the next
+// had ended.
+TEST_F(Owners, AShortRecoveryNamesItsFirstCause) {
+  const auto a = start("a");
+  use(*a);
+  const WalDir dir(*objects_, root_id_);
+  const uint64_t segno = pg::wal_segment_number(first_);
+  Bytes segment(pg::kWalSegmentSize);
+  ASSERT_TRUE(
+      objects_->put(dir.segment_key(segno + 2), compress_segment(segno + 2, segno + 1, segment), PutMode::kReplace));
+  const auto recover_from = [&](ByteView object) {
+    EXPECT_TRUE(objects_->put(dir.segment_key(segno), object, PutMode::kReplace));
+    return ingest_stored_wal(**a->tenant(tenant_), *objects_, root_id_.timeline, {Clock::time_point::max(), true})
+        .value()
+        .end;
+  };
+  const auto recover_record = [&](const RecordBuilder& record) {
+    pg::testing::StreamWriter writer(first_);
+    writer.append_record(record.build(last_start_));
+    writer.append_switch();
+    std::ranges::copy(writer.wal(), &segment[pg::wal_segment_offset(first_)]);
+    return recover_from(segment);
+  };
+  const RecoveryEnd damaged = recover_from(as_bytes("damaged"));
+  EXPECT_TRUE(damaged.lsn == first_ && !damaged.gap_lsn && damaged.record_error.empty());
+  const RecoveryEnd refused = recover_record(RecordBuilder(pg::Rmgr::kSmgr, 0x10).main(words({1})));
+  EXPECT_TRUE(refused.lsn == first_ && !refused.gap_lsn && !refused.record_error.empty());
+  EXPECT_EQ(recover_record(commit(1001)).gap_lsn, pg::wal_segment_start(segno + 1));
 }
 
 // WAL segments 1 to 3 are in the object store, the timeline's WAL ends in segment 4, and the retention period is 0.
