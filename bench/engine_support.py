@@ -15,6 +15,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "integration"))
 from harness.cluster import Cluster, format_lsn, parse_lsn, wait_until  # noqa: E402
+from harness.stored_segments import decompress_segment  # noqa: E402
 
 SEGMENT = 16 << 20
 
@@ -81,8 +82,10 @@ class WalReplayer(socketserver.ThreadingTCPServer):
     def __init__(self, cluster):
         super().__init__(("127.0.0.1", 0), None)
         self.cluster, self.ends = cluster, {}
-        files = cluster.repo.glob(f"**/{cluster.main_id}/{'[0-9A-F]' * 24}")
-        self.segments = {int(path.name[16:], 16): path.read_bytes() for path in files}
+        pattern = f"*/{cluster.main_id}/{'[0-9A-F]' * 24}"
+        self.segments = {int(path.name[16:], 16): path.read_bytes() for path in cluster.repo.glob(f"safekeepers/sk1/{pattern}")}
+        for path in cluster.repo.glob(f"object_store/wal/{pattern}"):
+            self.segments[int(path.name[16:], 16)] = decompress_segment(path.read_bytes())
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def write(self, timeline, end_lsn):

@@ -48,8 +48,6 @@ struct Environment {
   // The number of entries that pruning leaves before the last one of a term history. A member that was put back in time
   // can catch up only if the others still know its last term.
   size_t spare_history_entries = 0;
-  // If true, finished segments are compressed and uploaded in parallel. Otherwise the store may hard-link them.
-  bool compresses_segments = false;
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
   static Status read_wal_over_network(const PeerWalRequest& request, const WalConsumer& consume);

@@ -118,7 +118,6 @@ Status run(Arguments arguments) {
       log::warn("the object store is unavailable, keeping WAL on the local disk", {{"error", error}});
     };
     HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, on_unavailable));
-    environment.compresses_segments = !arguments.object_store.is_directory();
   }
   WalBackup::Options backup{.interval = std::chrono::seconds(arguments.wal_upload_interval)};
   if (environment.store && arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {

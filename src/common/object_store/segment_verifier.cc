@@ -20,22 +20,27 @@ bool SegmentVerifier::is_positioned_at(uint64_t segno) const {
 }
 
 Status SegmentVerifier::check(uint64_t segno, ByteView segment) {
-  CHECK(segment.size() <= pg::kWalSegmentSize);
-  const Lsn start = pg::wal_segment_start(segno);
-  if (!is_positioned_at(segno)) {
+  return check_part(pg::wal_segment_start(segno), segment);
+}
+
+Status SegmentVerifier::check_part(Lsn start, ByteView wal) {
+  CHECK(pg::wal_segment_offset(start) + wal.size() <= pg::kWalSegmentSize);
+  const uint64_t segno = pg::wal_segment_number(start);
+  if (!state_ || state_->decoder.fed_lsn() != start) {
     state_.reset();
     verified_lsn_ = start;
     Lsn first = timeline_start_;
-    if (pg::wal_segment_number(timeline_start_) != segno) {
-      const auto found = pg::find_first_record(segment, start);
-      if (!found && found.error().code == ErrorCode::kTruncated) return {};  // One long record fills the whole segment.
+    if (pg::wal_segment_number(timeline_start_) != segno || timeline_start_ < start) {
+      const auto found = pg::find_first_record(wal, start);
+      if (!found && found.error().code == ErrorCode::kTruncated) return {};  // One long record fills all of `wal`.
       if (!found) return fail(found.error());
       first = *found;
     }
+    if (first - start > wal.size()) return {};  // The timeline begins in a later part.
     state_.reset(new State{pg::WalStreamDecoder(first, 0, pg::LongRecords::kHeaderOnly)});
-    segment = segment.subspan(first - start);
+    wal = wal.subspan(first - start);
   }
-  state_->decoder.feed(segment);
+  state_->decoder.feed(wal);
   while (true) {
     const auto record = state_->decoder.next();
     if (!record) {

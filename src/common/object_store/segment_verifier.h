@@ -18,6 +18,8 @@ class SegmentVerifier {
   ~SegmentVerifier();
   // Returns kCorrupt, with the position, if the segment is damaged. The last segment may be incomplete.
   Status check(uint64_t segno, ByteView segment);
+  // Like check(), for a part of one segment. `start` is the LSN of its first byte, and must be the start of a page.
+  Status check_part(Lsn start, ByteView wal);
   // Returns true if the last segment that passed check() is the one before `segno`.
   bool is_positioned_at(uint64_t segno) const;
   // Returns the end of the last verified record. Later bytes are not verified yet, or caused the last error.

@@ -59,6 +59,19 @@ TEST(StoredSegmentFormat, TheGoldenFileIsReadAndDamageIsFound) {
   }
 }
 
+TEST(StoredSegmentFormat, AnUncompressedSegmentIsRefused) {
+  MemoryStore store;
+  const StoredSegment stored{store, "segment", 5};
+  ASSERT_TRUE(store.put(stored.key, example_segment(), PutMode::kIfAbsent));
+  Bytes part(8);
+  ASSERT_FALSE(stored.read_all() || stored.read(0, part));
+  for (const Error& error : {stored.read_all().error(), stored.read(0, part).error()}) {
+    EXPECT_EQ(error.code, ErrorCode::kCorrupt);
+    EXPECT_TRUE(error.message.contains("stored it uncompressed")) << error.message;
+  }
+  EXPECT_FALSE(stored.is_complete().value()) << "a safekeeper must keep its own copy";
+}
+
 class StoredWalGap : public ::testing::Test {
  protected:
   void put(uint64_t segno, ByteView object) {
@@ -99,7 +112,6 @@ TEST_F(StoredWalGap, AGapIsALossIfAnyLaterObjectProvesTheUpload) {
     return store_.put(key, object, PutMode::kIfAbsent) && is_loss_at(start_) && store_.remove(key);
   };
   EXPECT_TRUE(is_proof(dir_.segment_key(11), compress_segment(11, 11, example_segment())));
-  EXPECT_TRUE(is_proof(dir_.segment_key(11), example_segment())) << "plain segments are uploaded in order";
   EXPECT_TRUE(is_proof(dir_.segment_key(11), as_bytes("damaged")));
   EXPECT_TRUE(is_proof(dir_.segment_key(18), compress_segment(18, 10, example_segment()))) << "beyond the window";
   EXPECT_TRUE(is_proof(dir_.chunk_key({start_ + 80, start_ + 160}), {}));

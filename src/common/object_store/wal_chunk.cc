@@ -4,6 +4,7 @@
 #include <zstd.h>
 
 #include <charconv>
+#include <memory>
 #include <vector>
 
 #include "common/base/check.h"
@@ -38,19 +39,24 @@ std::optional<WalRange> parse_chunk_name(std::string_view name) {
 }
 
 Bytes compress_wal(ByteView wal) {
-  Bytes frame(ZSTD_compressBound(wal.size()));
-  const size_t size = ZSTD_compress(frame.data(), frame.size(), wal.data(), wal.size(), kWalCompressionLevel);
+  const size_t capacity = ZSTD_compressBound(wal.size());
+  const auto frame = std::make_unique_for_overwrite<std::byte[]>(capacity);  // Most of it is usually never touched.
+  const size_t size = ZSTD_compress(frame.get(), capacity, wal.data(), wal.size(), kWalCompressionLevel);
   CHECK(!ZSTD_isError(size));
-  frame.resize(size);
-  return frame;
+  return {frame.get(), frame.get() + size};
+}
+
+Status decompress_wal_into(ByteView frame, MutableByteView to) {
+  if (ZSTD_decompress(to.data(), to.size(), frame.data(), frame.size()) != to.size())
+    return fail(ErrorCode::kCorrupt, "the compressed WAL is damaged");
+  return {};
 }
 
 Result<Bytes> decompress_wal(ByteView frame, size_t size) {
   if (size > pg::kWalSegmentSize || ZSTD_getFrameContentSize(frame.data(), frame.size()) != size)
     return fail(ErrorCode::kCorrupt, "the compressed WAL has a wrong size");
   Bytes wal(size);
-  if (ZSTD_decompress(wal.data(), wal.size(), frame.data(), frame.size()) != size)
-    return fail(ErrorCode::kCorrupt, "the compressed WAL is damaged");
+  HELIUM_TRY(decompress_wal_into(frame, wal));
   return wal;
 }
 

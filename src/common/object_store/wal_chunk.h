@@ -51,6 +51,8 @@ Result<WalChunk> decode_chunk(ByteView bytes);  // Returns kCorrupt or kUnsuppor
 // unless the frame holds exactly `size` bytes.
 Bytes compress_wal(ByteView wal);
 Result<Bytes> decompress_wal(ByteView frame, size_t size);
+// Like decompress_wal(), but fills the caller's buffer, whose content is undefined after an error.
+Status decompress_wal_into(ByteView frame, MutableByteView to);
 
 // Returns the chunk that contains the byte at `lsn` and reaches furthest, if there is one.
 std::optional<WalRange> find_chunk(std::span<const WalRange> chunks, Lsn lsn);

@@ -30,9 +30,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     segment.raw(as_bytes(text.substr(0, kFrameTableBytes)));
     segment.u32(crc32c(segment.view()));
     segment.raw(as_bytes(text.substr(kFrameTableBytes)));
-    (void)decode_segment(3, segment.take());
+    (void)decode_segment(3, segment.view());
   }
-  (void)decode_segment(3, Bytes(as_bytes(text).begin(), as_bytes(text).end()));
+  (void)decode_segment(3, as_bytes(text));
 
   const std::string lines = fmt::format("helium marker 1\n{}", text);
   const std::string marker = fmt::format("{}crc32c {:08x}\n", lines, crc32c(as_bytes(lines)));

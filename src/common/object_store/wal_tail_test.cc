@@ -33,7 +33,7 @@ const Bytes& finished_segment() {
   static const Bytes segment = [] {
     Bytes bytes(pg::kWalSegmentSize);
     std::ranges::copy(wal_pattern({kTailStart, kTailBoundary}), bytes.begin() + pg::wal_segment_offset(kTailStart));
-    return bytes;
+    return compress_segment(1, 1, bytes);
   }();
   return segment;
 }
@@ -90,7 +90,12 @@ class TailModel : public MemoryStore {
     return bug_ == TailBug::kIgnoresFailedPut ? Status() : status;
   }
   Result<uint64_t> size(std::string_view key) override {
-    return bug_ == TailBug::kAssumesSegmentExists ? uint64_t{pg::kWalSegmentSize} : MemoryStore::size(key);
+    return bug_ == TailBug::kAssumesSegmentExists ? finished_segment().size() : MemoryStore::size(key);
+  }
+  Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
+    if (bug_ != TailBug::kAssumesSegmentExists) return MemoryStore::get_range(key, offset, to);
+    std::ranges::copy(ByteView(finished_segment()).subspan(offset, to.size()), to.begin());
+    return {};
   }
   Status remove(std::string_view key) override {
     if (!one_in(4)) return MemoryStore::remove(key);

@@ -254,7 +254,8 @@ class ExpiringWal : public Owners {
     Bytes segment = pg::build_shutdown_checkpoint(pg::wal_segment_start(segno), kStart, {}, 4711, 15).wal;
     if (!with_a_record) segment.resize(pg::kWalLongPageHeader);
     segment.resize(pg::kWalSegmentSize);
-    ASSERT_TRUE(objects_->put(wal_.segment_key(segno), segment, PutMode::kReplace).has_value());
+    ASSERT_TRUE(
+        objects_->put(wal_.segment_key(segno), compress_segment(segno, segno, segment), PutMode::kReplace).has_value());
   }
   void save_slot(const std::string& name, uint64_t segno, bool persistent) {
     Bytes file(200);

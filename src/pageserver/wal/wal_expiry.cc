@@ -67,8 +67,8 @@ std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
 // is nothing to remove.
 Result<Lsn> find_horizon(ObjectStore& store, const WalDir& dir, const std::set<uint64_t>& stored, uint64_t segno) {
   for (auto candidate = stored.upper_bound(segno); candidate != stored.begin() && --candidate != stored.begin();) {
-    HELIUM_ASSIGN(Bytes object, store.get(dir.segment_key(*candidate)));
-    const Result<Bytes> segment = decode_segment(*candidate, std::move(object));
+    HELIUM_ASSIGN(const Bytes object, store.get(dir.segment_key(*candidate)));
+    const Result<Bytes> segment = decode_segment(*candidate, object);
     if (!segment) continue;  // A scrub reports the damage.
     if (const auto boundary = first_record_boundary(*segment, pg::wal_segment_start(*candidate))) return *boundary;
   }

@@ -18,7 +18,7 @@
 #include "safekeeper/sim/sim_disk.h"
 #include "safekeeper/sim/wal_writer.h"
 #include "common/object_store/memory_store.h"
-#include "safekeeper/sim/segment_store.h"
+#include "safekeeper/sim/padded_segment.h"
 
 namespace helium::sim {
 namespace {
@@ -397,9 +397,9 @@ TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
 class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
  protected:
   void make_member_lag(Machine& machine) const {
-    machine.store = std::make_shared<SegmentStore>();
+    machine.store = std::make_shared<MemoryStore>();
     const WalDir dir(*machine.store, timeline_id());
-    ASSERT_TRUE(machine.store->put(dir.segment_key(GetParam().first), retained_wal_, PutMode::kIfAbsent));
+    ASSERT_TRUE(machine.store->put(dir.segment_key(GetParam().first), stored_segment_, PutMode::kIfAbsent));
     ASSERT_TRUE(dir.put_horizon({horizon_, 1}));
     run_before(machine, 4);
   }
@@ -441,11 +441,13 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
     if (GetParam().second > 0) retained_wal_ = writer.record(GetParam().second, 5);
     horizon_ = writer.end();
     for (const std::byte byte : writer.record(300, 6)) retained_wal_.push_back(byte);
+    stored_segment_ = compress_padded_segment(GetParam().first, retained_wal_);
   }
 
   const Lsn first_retained_lsn_ = pg::wal_segment_start(GetParam().first);
   Lsn horizon_;
   Bytes retained_wal_;
+  Bytes stored_segment_;
 };
 
 TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {

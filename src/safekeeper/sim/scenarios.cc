@@ -5,6 +5,7 @@
 
 #include "common/pg/wal/wal_position.h"
 #include "common/pg/wal/wal_segment.h"
+#include "safekeeper/sim/padded_segment.h"
 #include "safekeeper/sim/world.h"
 
 namespace helium::sim {
@@ -89,7 +90,7 @@ void World::continue_scenario() {
 }
 
 // Marks the timeline's first WAL segment as expired, as the pageserver does after the retention period. This happens at
-// most once per schedule. Only the beginning of the second segment is put into the object store, because no schedule
+// most once per schedule. The second segment is padded with zeros for the object store, because no schedule
 // writes enough WAL to fill it.
 void World::expire_wal() {
   const Lsn first_retained_lsn = pg::wal_segment_start(pg::wal_segment_number(start_) + 1);
@@ -103,8 +104,7 @@ void World::expire_wal() {
   oracle.set_horizon({lsn, witness_term(owner.durable_history(), lsn)});
   trace("WAL expires: horizon {}, term {}", to_string(lsn), oracle.horizon().term);
   const WalDir dir(*store, timeline_id());
-  Bytes object(segment.begin(), segment.end());
-  object.resize(std::max<size_t>(object.size(), 160));  // Each read begins with the header of stored_segment.h.
+  const Bytes object = compress_padded_segment(pg::wal_segment_number(lsn), segment);
   CHECK(store->put(dir.segment_key(pg::wal_segment_number(lsn)), object, PutMode::kIfAbsent).has_value());
   CHECK(dir.put_horizon(oracle.horizon()).has_value());
   store->before = [this](auto, auto) {

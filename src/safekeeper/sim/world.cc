@@ -6,7 +6,6 @@
 #include "common/base/testing/check_handler.h"
 #include "common/pg/constants.h"
 #include "common/wire/quorum.h"
-#include "safekeeper/sim/segment_store.h"
 
 namespace helium::sim {
 namespace {
@@ -83,7 +82,7 @@ World::World(uint64_t seed)
     has_kills_ = true;
     max_record_bytes = random.chance(50) ? 20'000 : 300;
   }
-  if (has_expiry_) store = std::make_shared<SegmentStore>();
+  if (has_expiry_) store = std::make_shared<MemoryStore>();
   for (uint64_t id = 1; id <= member_count_ + (profile_ == Profile::kChanges ? 6 : 4); ++id)
     nodes_[id] = std::make_unique<Node>(*this, id);
 }

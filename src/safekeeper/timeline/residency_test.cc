@@ -73,8 +73,7 @@ class PowerFailureDisk : public Disk {
 // One timeline at one safekeeper, with a record of the WAL written to it and the terms it promised.
 class TestTimeline {
  public:
-  explicit TestTimeline(bool is_newcomer = false, bool has_peer = false) {
-    control_.acceptor.filling = is_newcomer;
+  explicit TestTimeline(bool has_peer = false) {
     control_.safekeeper_id = 1;
     control_.id = {random_id<TenantId>(), random_id<TimelineId>()};
     control_.pg_version = test::kPgVersion;
@@ -90,10 +89,8 @@ class TestTimeline {
   fs::path dir() const { return temp_.path() / "tl"; }
   Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
     timeline.reset();
-    HELIUM_ASSIGN(
-        timeline,
-        Timeline::open({.disk = std::move(disk), .time = &time, .store = store, .compresses_segments = compresses},
-                       dir(), 1, metrics));
+    HELIUM_ASSIGN(timeline,
+                  Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, dir(), 1, metrics));
     return {};
   }
   // Reopens the timeline as after a crash, discarding what its destructor writes.
@@ -206,7 +203,6 @@ class TestTimeline {
   Metrics metrics;
   std::shared_ptr<MemoryStore> store = std::make_shared<MemoryStore>();
   std::shared_ptr<Timeline> timeline;
-  bool compresses = false;
   uint64_t promised_term = 0;
   TermHistory history;
   Lsn acknowledged = kStart;
@@ -267,7 +263,7 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
 // consider the others lagging and upload every segment itself.
 TEST(TimelineResidency, PeerLagIsTakenFromItsLastReport) {
   ManualTime time;
-  TestTimeline fixture(false, true);
+  TestTimeline fixture(/*has_peer=*/true);
   ASSERT_TRUE(fixture.open(real_disk(), time) && fixture.elect() && fixture.write(1000));
   const MemberProgress peer_update{.safekeeper_id = 2,
                                    .generation = 1,
@@ -309,27 +305,18 @@ TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) 
   EXPECT_EQ(fixture.timeline->view().backup_lsn, offloaded);
 }
 
-TEST(TimelineResidency, FillingMemberDoesNotHardLinkSegmentsIntoTheStore) {
-  struct LinkCounter : MemoryStore {
-    Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
-      links += !file.empty();
-      return MemoryStore::put_or_link(key, content, file);
-    }
-    int links = 0;
+TEST(TimelineResidency, SmallSequentialReadsFetchEachFrameOnce) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(kSegment));
+  fixture.run_offloader(Age(0));
+  ASSERT_EQ(fixture.segments_on_disk(), 0u);
+  size_t gets = 0;
+  fixture.store->before = [&](MemoryStore::Operation operation, std::string_view) {
+    gets += operation == MemoryStore::Operation::kGet;
+    return Status();
   };
-  for (const bool is_newcomer : {false, true}) {
-    TestTimeline fixture(is_newcomer);
-    const auto store = std::make_shared<LinkCounter>();
-    fixture.store = store;
-    ASSERT_TRUE(fixture.open());
-    const TermHistory history{{1, kStart}};
-    ASSERT_TRUE(fixture.timeline->acceptor().on_elected(
-        {.generation = 1, .term = fixture.promised_term = 1, .history = history}));
-    ASSERT_TRUE(fixture.write(kSegment));
-    fixture.run_offloader();
-    EXPECT_EQ(store->list("")->size(), 1u);
-    EXPECT_EQ(store->links, is_newcomer ? 0 : 1);
-  }
+  EXPECT_TRUE(as_text(fixture.read_all(10'000)) == as_text(fixture.wal));
+  EXPECT_EQ(gets, 8u) << "one request for the header and one for the frames of each 4 MB";
 }
 
 TEST(TimelineResidency, ExpiredWalIsTrimmedAndNotOffloadedAgain) {
@@ -468,7 +455,8 @@ TEST(TimelineResidency, StoreIsCheckedBeforeWalIsRemoved) {
 
 TEST(TimelineResidency, OtherBytesInTheStoreAreNeitherOverwrittenNorTrusted) {
   TestTimeline fixture;
-  const Bytes others(kSegment, std::byte{'x'});
+  const uint64_t segno = pg::wal_segment_number(kStart);
+  const Bytes others = compress_segment(segno, segno, Bytes(kSegment, std::byte{'x'}));
   ASSERT_TRUE(fixture.open());
   const std::string key =
       fmt::format("wal/{}/{}/{}", to_string(fixture.timeline->id().tenant), to_string(fixture.timeline->id().timeline),
@@ -532,7 +520,6 @@ TEST(TimelineBackup, OnlyNewCommittedWalIsUploadedAndALostStoreIsRefilled) {
 
 TEST(TimelineBackup, SegmentsAreSentAtOnceAndNothingPassesOneThatFailed) {
   TestTimeline fixture;
-  fixture.compresses = true;
   ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write((kSegmentUploadWindow + 1) * kSegment));
   const WalDir dir(*fixture.store, fixture.timeline->id());
   const uint64_t failing = pg::wal_segment_number(kStart) + 1;

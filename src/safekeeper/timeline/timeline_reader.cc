@@ -2,13 +2,14 @@
 
 #include <algorithm>
 
+#include "common/object_store/stored_segment.h"
 #include "common/pg/constants.h"
 
 namespace helium::safekeeper {
 namespace {
 
-// A read from the object store ends at a multiple of this size, which is also the end of a compressed frame.
-constexpr uint64_t kReadAheadBytes = 4 << 20;
+// A read from the object store ends at a multiple of this size, so that no frame is decompressed twice.
+constexpr uint64_t kReadAheadBytes = 4 * kFrameWalBytes;
 
 }  // namespace
 

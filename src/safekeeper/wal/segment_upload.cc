@@ -10,7 +10,7 @@
 namespace helium::safekeeper {
 namespace {
 
-// Limits the segments that the whole process holds in memory for uploads. One timeline can take only half of them.
+// Limits the compressed segments that the whole process holds in memory. One timeline can take only half of them.
 class UploadSlot {
  public:
   UploadSlot() {
@@ -32,54 +32,62 @@ class UploadSlot {
   static inline uint64_t released_ GUARDED_BY(mutex_) = 0;
 };
 
-Status read_local_segment(const Timeline& timeline, uint64_t segno, MutableByteView to) {
-  if (timeline.stopping()) return fail(ErrorCode::kCanceled, "the timeline is stopping");
-  return WalReader(timeline.environment().disk, timeline.dir()).read(pg::wal_segment_start(segno), to);
-}
-
 // Passes a segment to the verifier, so that a record that continues in the next one is checked as a whole.
 Status verify_previous_segment(const Timeline& timeline, uint64_t segno, SegmentVerifier& verifier) {
   Bytes segment(pg::kWalSegmentSize);
-  Status read = read_local_segment(timeline, segno, segment);
+  Status read = WalReader(timeline.environment().disk, timeline.dir()).read(pg::wal_segment_start(segno), segment);
   if (!read && read.error().code == ErrorCode::kLsnTooOld)
     read = timeline.archive()->read(pg::wal_segment_start(segno), segment);
   return read ? verifier.check(segno, segment) : Status();
 }
 
-Status put_verified_segment(const Timeline& timeline, uint64_t segno, Bytes& segment) {
-  if (timeline.environment().compresses_segments) {
-    const Bytes object = encode_segment(timeline, segno, std::move(segment));
-    return timeline.archive()->put_segment(segno, object);
+// Returns the first segment up to `segno` that the store may lack.
+uint64_t first_pending_segment(const Timeline& timeline, uint64_t segno) {
+  const TimelineView view = timeline.view();
+  return std::min(segno, pg::wal_segment_number(std::max(view.backup_lsn, view.start_lsn)));
+}
+
+// Returns the object for a local segment. It reads, verifies and compresses one frame at a time to save memory.
+Result<Bytes> encode_local_segment(const Timeline& timeline, uint64_t segno, SegmentVerifier& verifier) {
+  if (timeline.stopping()) return fail(ErrorCode::kCanceled, "the timeline is stopping");
+  WalReader reader(timeline.environment().disk, timeline.dir());
+  StoredSegmentBuilder builder(segno, first_pending_segment(timeline, segno));
+  Bytes wal(kFrameWalBytes);
+  for (Lsn at = pg::wal_segment_start(segno); at < pg::wal_segment_start(segno + 1); at = at + wal.size()) {
+    HELIUM_TRY(reader.read(at, wal));
+    HELIUM_TRY(verifier.check_part(at, wal));
+    builder.add_frame(compress_wal(wal));
   }
-  // The object store may hard-link the local segment file instead of copying it. Do not allow that on a filling
-  // member (a new one that is still fetching WAL). After a crash it may have to truncate committed WAL, which would
-  // also change the linked object.
-  return timeline.archive()->put_segment(segno, segment,
-                                         timeline.view().filling ? "" : segment_path(timeline.dir(), segno).string());
+  return builder.finish();
 }
 
 // All segments before `first` must have been uploaded.
 Status upload_consecutive(Timeline& timeline, uint64_t first, uint64_t count, SegmentVerifier& verifier,
                           Metrics& metrics) {
   const Environment& environment = timeline.environment();
-  Mutex mutex;  // Serializes the use of the next variables and of the verifier, which needs the segments in order.
-  uint64_t next = first, first_pending = first;
+  // Segments are encoded one at a time, because the verifier needs them in order. A batch therefore uses one core, and
+  // objects accumulate in memory only if the store is slower than the compression.
+  Mutex encode_mutex;  // Serializes the use of the verifier and of the next two variables.
+  uint64_t next = first;
+  Status encoded;
+  Mutex arrival_mutex;  // Serializes the use of the next two variables.
+  uint64_t first_pending = first;
   std::set<uint64_t> arrived;
-  Status verified;
-  return for_each_concurrently(count, environment.compresses_segments ? count : 1, [&](size_t) -> Status {
+  return for_each_concurrently(count, count, [&](size_t) -> Status {
     const UploadSlot slot;
+    MutexLock encode_lock(encode_mutex);
+    if (!encoded) return encoded;
     const TimeSource::TimePoint begin = environment.time->now();
-    thread_local Bytes segment;  // Plain uploads reuse it, because page faults would cost more than their hard link.
-    MutexLock lock(mutex);
     const uint64_t segno = next++;
-    segment.resize(pg::kWalSegmentSize);
-    if (verified) verified = read_local_segment(timeline, segno, segment);
-    if (verified) verified = verifier.check(segno, segment);
-    if (!verified) return verified;
-    lock.unlock();
-    HELIUM_TRY(put_verified_segment(timeline, segno, segment));
+    const Result<Bytes> object = encode_local_segment(timeline, segno, verifier);
+    if (!object) {
+      encoded = fail(object.error());
+      return encoded;
+    }
+    encode_lock.unlock();
+    HELIUM_TRY(timeline.archive()->put_segment(segno, *object));
     metrics.observe_offload(environment.time->now() - begin, pg::kWalSegmentSize);
-    lock.lock();
+    const MutexLock arrival_lock(arrival_mutex);
     arrived.insert(segno);
     while (arrived.contains(first_pending)) timeline.advance_backup_lsn(pg::wal_segment_start(++first_pending));
     log::info("WAL segment offloaded", {{"timeline", to_string(timeline.id())},
@@ -91,11 +99,8 @@ Status upload_consecutive(Timeline& timeline, uint64_t first, uint64_t count, Se
 
 }  // namespace
 
-Bytes encode_segment(const Timeline& timeline, uint64_t segno, Bytes segment) {
-  if (!timeline.environment().compresses_segments) return segment;
-  const TimelineView view = timeline.view();
-  return compress_segment(segno, std::min(segno, pg::wal_segment_number(std::max(view.backup_lsn, view.start_lsn))),
-                          segment);
+Bytes encode_segment(const Timeline& timeline, uint64_t segno, ByteView segment) {
+  return compress_segment(segno, first_pending_segment(timeline, segno), segment);
 }
 
 Status upload_segment_batch(Timeline& timeline, SegmentVerifier& verifier, Metrics& metrics) {

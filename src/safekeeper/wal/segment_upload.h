@@ -1,8 +1,8 @@
 // Uploads a timeline's finished WAL segments, after verifying their records. Offloader and WalBackup decide when.
 //
-// Compressed segments are sent in parallel, and may arrive in any order. backup_lsn never passes one that has not
-// arrived. The functions block and are thread safe. They return the errors of the disk and of WalArchive, kCorrupt for
-// a damaged local segment, and kCanceled if the timeline stops.
+// Segments are compressed one at a time and sent in parallel, and may arrive in any order. backup_lsn never passes one
+// that has not arrived. The functions block and are thread safe. They return the errors of the disk and of WalArchive,
+// kCorrupt for a damaged local segment, and kCanceled if the timeline stops.
 
 #pragma once
 
@@ -20,6 +20,6 @@ Status upload_segments_before(Timeline& timeline, Lsn lsn, Metrics& metrics);
 Status upload_lost_segments(Timeline& timeline, Metrics& metrics);
 
 // Returns the content of the object for a whole segment.
-Bytes encode_segment(const Timeline& timeline, uint64_t segno, Bytes segment);
+Bytes encode_segment(const Timeline& timeline, uint64_t segno, ByteView segment);
 
 }  // namespace helium::safekeeper

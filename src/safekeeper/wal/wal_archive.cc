@@ -94,22 +94,21 @@ WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineI
 
 std::string WalArchive::describe() const { return fmt::format("{} in {}", wal_dir_.prefix(), store_->describe()); }
 
-Status WalArchive::put_segment(uint64_t segno, ByteView object, const std::string& file) {
+Status WalArchive::put_segment(uint64_t segno, ByteView object) {
   const StoredSegment stored = wal_dir_.segment(segno);
-  const Status put = store_->put_or_link(stored.key, object, file);
+  const Status put = store_->put(stored.key, object, PutMode::kIfAbsent);
   if (put || put.error().code != ErrorCode::kExists) return put;
   const Result<Bytes> existing = stored.read_all();
   if (!existing && existing.error().code != ErrorCode::kCorrupt) return fail(existing.error());
-  HELIUM_ASSIGN(const Bytes segment, decode_segment(segno, Bytes(object.begin(), object.end())));
+  HELIUM_ASSIGN(const Bytes segment, decode_segment(segno, object));
   if (existing && as_text(*existing) == as_text(segment)) return {};
   const std::string detail =
       existing ? fmt::format(" at offset {}", std::ranges::mismatch(*existing, segment).in2 - segment.begin())
                : ": " + existing.error().message;
-  return fail(
-      ErrorCode::kCorrupt,
-      fmt::format("object '{}' in {} differs from this safekeeper's committed WAL{}", stored.key, store_->describe(),
-                  detail),
-      "Compare both copies with pg_waldump, and move the wrong one away. 'zstd -d' decompresses an object from S3.");
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("object '{}' in {} differs from this safekeeper's committed WAL{}", stored.key,
+                          store_->describe(), detail),
+              "Compare both copies with pg_waldump, and move the wrong one away. 'zstd -d' decompresses the object.");
 }
 
 Status WalArchive::read(Lsn start, MutableByteView bytes) const {

@@ -47,10 +47,9 @@ class WalArchive {
  public:
   WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline);
 
-  // Uploads a plain or compressed segment (stored_segment.h). Succeeds if the object already exists with the same WAL.
-  // If it has other WAL, returns kCorrupt and leaves it unchanged. `file` optionally names a local file with the bytes
-  // of `object`, which the store may hard-link.
-  Status put_segment(uint64_t segno, ByteView object, const std::string& file = "");
+  // Uploads a compressed segment (stored_segment.h). Succeeds if the object already exists with the same WAL.
+  // If it has other WAL, returns kCorrupt and leaves it unchanged.
+  Status put_segment(uint64_t segno, ByteView object);
   // Returns true if the segment exists with its full size.
   Result<bool> has_segment(uint64_t segno) const { return wal_dir_.segment(segno).is_complete(); }
   // Fills `bytes` with WAL from `start`, reading finished segments only.

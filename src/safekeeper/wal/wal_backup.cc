@@ -73,8 +73,8 @@ Result<Bytes> rebuild_wal_object(Timeline& timeline, const std::string& key) {
   if (const auto segno = parse_segment_name(name); segno && dir.segment_key(*segno) == key) {
     HELIUM_ASSIGN(const WalHorizon horizon, dir.horizon());
     if (*segno < pg::wal_segment_number(horizon.lsn)) return fail(ErrorCode::kLsnTooOld, "the segment has expired");
-    HELIUM_ASSIGN(Bytes segment, read_verified_segment(timeline, *segno));
-    return encode_segment(timeline, *segno, std::move(segment));
+    HELIUM_ASSIGN(const Bytes segment, read_verified_segment(timeline, *segno));
+    return encode_segment(timeline, *segno, segment);
   }
   const TimelineView view = timeline.view();
   const std::optional<WalRange> range = parse_chunk_name(name);

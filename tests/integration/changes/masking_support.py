@@ -7,6 +7,7 @@ import struct
 from harness import openapi
 from harness.cluster import wait_until
 from harness.control_plane import Branch
+from harness.stored_segments import STORED_SEGMENT_MAGIC, decompress_segment
 
 
 def rule(column, kind, text=None, database="neondb"):
@@ -68,8 +69,8 @@ def layer_blocks(content):
 
 
 def find_markers(paths, markers):
-    """Returns {marker: the files that contain it}. Layer files are decompressed. The search also finds a marker at the
-    start of a value that PostgreSQL has compressed, because it allows for the control bytes of pglz."""
+    """Returns {marker: the files that contain it}. Layer files and stored WAL segments are decompressed. The search also
+    finds a marker at the start of a value that PostgreSQL has compressed, because it allows for the control bytes of pglz."""
     patterns = {marker: re.compile(b".?".join(bytes([each]) for each in marker.encode()), re.S) for marker in markers}
     found = {marker: [] for marker in markers}
     for path in paths:
@@ -79,6 +80,8 @@ def find_markers(paths, markers):
             continue
         if content.startswith(b"LAYR"):
             content = b"".join(layer_blocks(content))
+        elif content.startswith(STORED_SEGMENT_MAGIC):
+            content = decompress_segment(content)
         for marker, pattern in patterns.items():
             if pattern.search(content):
                 found[marker].append(path)

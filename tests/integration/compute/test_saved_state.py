@@ -10,6 +10,7 @@ import pytest
 
 from harness.cluster import parse_lsn, wait_until
 from harness.stock_server import each_version_only_15_by_default, location
+from harness.stored_segments import decompress_segment
 
 QUIET_SETTINGS = {"autovacuum": "off"}
 ADD_JOBS = "INSERT INTO job (pad) SELECT repeat('p', 200) FROM generate_series(1, %s)"
@@ -124,7 +125,7 @@ def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, temp_d
     for name in names:
         stored = cluster.repo / "object_store/wal" / cluster.tenant_id / cluster.main_id / name
         wait_until(stored.exists, 90, "the offload")
-        is_equal = (archive / name).read_bytes() == stored.read_bytes()
+        is_equal = (archive / name).read_bytes() == decompress_segment(stored.read_bytes())
         assert is_equal, name
 
 

@@ -16,6 +16,7 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import processes_in, restore_command, wait_for_state_upload
 from harness.s3_fixtures import s3_options
 from harness.sandboxes import cluster_of_superusers
+from harness.stored_segments import compress_segment, decompress_segment
 
 TABLE = "CREATE TABLE t AS SELECT g AS n, md5(g::text) FROM generate_series(1, 2000) g; CREATE INDEX t_n ON t (n)"
 
@@ -98,12 +99,12 @@ def test_a_scrub_repairs_only_from_intact_copies_and_only_as_the_owner(make_clus
     assert "repaired objects: 0, damaged objects: 0" in cluster.helium("cluster", "scrub")
 
     segment = min(store.glob("wal/*/*/00000001*"))
-    intact = segment.read_bytes()
+    intact = decompress_segment(segment.read_bytes())
     first_copy = next(cluster.repo.glob(f"safekeepers/sk1/*/{segment.parent.name}/{segment.name}"))
-    for path in segment, first_copy:
-        damage(path, -100)  # This record ends two segments later.
+    damage(first_copy, -100)  # This record ends two segments later.
+    segment.write_bytes(compress_segment(int(segment.name[16:], 16), first_copy.read_bytes()))  # Only the record's CRC is wrong.
     cluster.helium("cluster", "scrub")
-    assert segment.read_bytes() == intact
+    assert decompress_segment(segment.read_bytes()) == intact
 
     damage(first_copy, -100)  # The bit is right again.
     cluster.helium("pageserver", "start")

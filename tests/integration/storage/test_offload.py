@@ -8,6 +8,7 @@ import time
 import pytest
 
 from harness.cluster import PG_BIN, format_lsn, parse_lsn, pid_alive, wait_until
+from harness.stored_segments import decompress_segment
 from test_vanilla_wal import SEGMENT, check_prev_links, connection_string
 
 pytestmark = pytest.mark.cold
@@ -76,7 +77,7 @@ def receive_all(cluster, directory, upto, safekeeper=1):
 def check_received(cluster, target, upto):
     for name, path in stored(cluster).items():
         if (target / name).exists():
-            received, stored_bytes = (target / name).read_bytes(), path.read_bytes()
+            received, stored_bytes = (target / name).read_bytes(), decompress_segment(path.read_bytes())
             start = int(name[8:16], 16) << 32 | int(name[16:24], 16) * SEGMENT_SIZE
             known = min(parse_lsn(upto) - start, SEGMENT_SIZE)
             assert received[:known] == stored_bytes[:known], name

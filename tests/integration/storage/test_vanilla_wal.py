@@ -9,21 +9,26 @@ import time
 import pytest
 
 from harness.cluster import PG_BIN, parse_lsn, wait_until
+from harness.stored_segments import decompress_segment
 
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 
 
 def wal_dir(cluster, timeline_id, safekeeper=1):
-    """Returns a directory of links to all WAL of a timeline, both in the object store and on the safekeeper's disk."""
-    linked = cluster.dir / f"wal-{timeline_id}-sk{safekeeper}"
-    linked.mkdir(exist_ok=True)
-    for directory in (cluster.repo / "object_store" / "wal", cluster.repo / "safekeepers" / f"sk{safekeeper}"):
-        for path in directory.rglob("*"):
-            if SEGMENT.fullmatch(path.name) and timeline_id in str(path):
-                (linked / path.name).unlink(missing_ok=True)
-                (linked / path.name).symlink_to(path)
-    assert any(linked.iterdir()), f"no WAL segments of {timeline_id} at safekeeper {safekeeper}"
-    return linked
+    """Returns a directory with all WAL of a timeline. It has decompressed copies of the segments in the object store,
+    and links to those on the safekeeper's disk, which take precedence."""
+    target = cluster.dir / f"wal-{timeline_id}-sk{safekeeper}"
+    shutil.rmtree(target, ignore_errors=True)
+    target.mkdir()
+    for path in cluster.repo.glob(f"safekeepers/sk{safekeeper}/*/{timeline_id}/*"):
+        if SEGMENT.fullmatch(path.name):
+            (target / path.name).symlink_to(path)
+    linked = {path.name for path in target.iterdir()}
+    for path in cluster.repo.glob(f"object_store/wal/*/{timeline_id}/*"):
+        if SEGMENT.fullmatch(path.name) and path.name not in linked:
+            (target / path.name).write_bytes(decompress_segment(path.read_bytes()))
+    assert any(target.iterdir()), f"no WAL segments of {timeline_id} at safekeeper {safekeeper}"
+    return target
 
 
 def waldump(directory, start, end=None):

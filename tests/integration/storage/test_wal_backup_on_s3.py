@@ -1,7 +1,5 @@
 """WAL goes to S3 compressed and in parallel, with few requests, and a restore reports the gap that a crash leaves."""
 
-import ctypes
-
 import pytest
 
 from harness.cluster import format_lsn, parse_lsn, wait_until
@@ -9,6 +7,7 @@ from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import lose_machine, outcomes, restore_command, wait_for_state_upload
 from harness.s3_fixtures import s3_options
+from harness.stored_segments import compress_segment, decompress_segment
 from s3_server import Object
 from test_offload import SEGMENT_SIZE, segment_name
 
@@ -37,9 +36,7 @@ def test_a_restore_ends_at_an_unfinished_upload_and_refuses_a_lost_segment(safek
     stored = s3_server.objects[keys[0]].content
     local = next((cluster.repo / "safekeepers").rglob(segment_name(first))).read_bytes()
     assert len(stored) < SEGMENT_SIZE / 10
-    plain = ctypes.create_string_buffer(SEGMENT_SIZE)
-    size = ctypes.CDLL("libzstd.so.1").ZSTD_decompress(plain, ctypes.c_size_t(SEGMENT_SIZE), stored, ctypes.c_size_t(len(stored)))
-    assert plain.raw[:size] == local, "the object must be an ordinary Zstandard file"
+    assert decompress_segment(stored) == local, "the object must be an ordinary Zstandard file"
 
     s3_server.inject("stall", f"PUT .*({keys[2]}|/tail/)", times=None)
     with s3_server.lock:  # No request is served meanwhile, so the next three segments form one batch.
@@ -58,7 +55,7 @@ def test_a_restore_ends_at_an_unfinished_upload_and_refuses_a_lost_segment(safek
     gap = f"its WAL has a gap at {format_lsn((first + 2) * SEGMENT_SIZE)}"
     assert gap in cluster.helium(*restore, "--dry-run")
     assert gap in outcomes(cluster.helium(*restore, "--accept-loss"))["main"][1]
-    s3_server.objects[keys[2]] = Object(delayed, {})  # The upload arrives after the restore.
+    s3_server.objects[keys[2]] = Object(compress_segment(first + 2, delayed), {})  # The upload arrives after the restore.
     cluster.start()
     main.start()
     main.sql("INSERT INTO t VALUES (5)")

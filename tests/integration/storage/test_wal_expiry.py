@@ -114,10 +114,15 @@ def test_the_retention_period_and_slots_retain_wal_and_a_rebuild_needs_it(reques
     child_id, _ = cluster.branch("kid")
     child = cluster.endpoint("kid", settings={"wal_level": "logical", "autovacuum": "off"})
 
+    def segment_sizes():
+        if backend == "directory":
+            return [path.stat().st_size for path in stored(cluster, child_id).values()]
+        server = request.getfixturevalue("s3_server")
+        return [len(server.objects[key].content) for key in server.keys(f"cluster/wal/{cluster.tenant_id}/{child_id}/0")]
+
     def kept():
         cluster.helium("tenant", "gc")
-        now = size(cluster, "kid")
-        return now["wal_bytes"] // SEGMENT_SIZE, now["wal_held_by"]
+        return len(segment_sizes()), size(cluster, "kid")["wal_held_by"]
 
     child.sql("CREATE TABLE t (x text)")
     finish_segments(child, 1)
@@ -126,7 +131,8 @@ def test_the_retention_period_and_slots_retain_wal_and_a_rebuild_needs_it(reques
     wait_until(lambda: kept() == (3, "window"), 90, "the offload", interval=0.5)
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     assert kept() == (2, "slot reader")
-    assert "'kid': 32.0 MB of WAL" in cluster.helium("tenant", "gc")
+    assert size(cluster, "kid")["wal_bytes"] == sum(segment_sizes())
+    assert f"'kid': {sum(segment_sizes()) / 1024:.1f} kB of WAL" in cluster.helium("tenant", "gc")
     assert "slot reader" in cluster.helium("timeline", "size")
 
     # The slot starts at the last checkpoint, which has expired. That must not make other slots lose their WAL.
