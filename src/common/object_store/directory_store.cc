@@ -224,13 +224,6 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
   });
 }
 
-Status DirectoryStore::put_or_link(std::string_view key, ByteView content, const std::string& file) {
-  HELIUM_ASSIGN(const fs::path target, path_of(key));
-  HELIUM_TRY(check_store_exists());
-  if (make_dirs(target.parent_path()) && ::link(file.c_str(), target.c_str()) == 0) return make_object_durable(target);
-  return put(key, content, PutMode::kIfAbsent);
-}
-
 bool DirectoryStore::link_from_file(std::string_view key, const std::string& file) {
   const Result<fs::path> object = path_of(key);
   // A file with several names may be a project template, whose damage must not reach the stored copies.

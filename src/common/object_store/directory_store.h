@@ -36,7 +36,6 @@ class DirectoryStore : public ObjectStore {
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override;
-  Status put_or_link(std::string_view key, ByteView content, const std::string& file) override;
   bool link_from_file(std::string_view key, const std::string& file) override;
   bool link_to_file(std::string_view key, const std::string& file) override;
   Status copy(std::string_view from, std::string_view to) override;  // Creates a hard link, which uses no extra space.

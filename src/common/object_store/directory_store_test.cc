@@ -46,9 +46,10 @@ TEST_F(Directory, ALocalFileIsLinkedIfPossibleAndReplacesNothing) {
   const auto store = open();
   const fs::path file = dir_ / ".local";
   ASSERT_TRUE(write_durable(file, as_bytes("one")));
-  ASSERT_TRUE(store->put_or_link("a/linked", as_bytes("one"), file));
-  ASSERT_TRUE(store->put_or_link("a/put", as_bytes("two"), dir_ / "missing"));
-  EXPECT_EQ(store->put_or_link("a/put", as_bytes("one"), file).error().code, ErrorCode::kExists);
+  ASSERT_TRUE(store->put("a/put", as_bytes("two"), PutMode::kIfAbsent));
+  EXPECT_FALSE(store->link_from_file("a/put", file));
+  EXPECT_FALSE(store->link_from_file("a/linked", dir_ / "missing"));
+  ASSERT_TRUE(store->link_from_file("a/linked", file));
   EXPECT_EQ(fs::hard_link_count(file), 2u);
   fs::remove(file);
   EXPECT_EQ(as_text(*store->get("a/linked")), "one");

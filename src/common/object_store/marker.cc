@@ -134,10 +134,6 @@ class FencedStore final : public ObjectStore {
     HELIUM_TRY(marker_->shared_check());
     return store_->put_from(key, size, read);
   }
-  Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
-    HELIUM_TRY(marker_->shared_check());
-    return store_->put_or_link(key, content, file);
-  }
   bool link_from_file(std::string_view key, const std::string& file) override {
     return marker_->check() && store_->link_from_file(key, file);
   }

@@ -85,7 +85,6 @@ TEST(Marker, ACopyOfAStoppedClusterCanReadButChangesNothing) {
   const std::vector<std::string> keys{"a"};
   EXPECT_TRUE(copy->get("a"));
   EXPECT_TRUE(is_fenced(copy->put("b", {}, PutMode::kIfAbsent)));
-  EXPECT_TRUE(is_fenced(copy->put_or_link("b", {}, "")));
   EXPECT_TRUE(is_fenced(copy->put_from("b", 0, [](uint64_t, MutableByteView) { return Status(); })));
   EXPECT_TRUE(is_fenced(copy->copy("a", "b")));
   EXPECT_TRUE(is_fenced(copy->remove("a")));

@@ -59,11 +59,6 @@ class ObjectStore {
   // Like put() with kReplace, but streams the content in bounded memory. If `read` fails, the put fails with the same
   // error code and changes nothing.
   virtual Status put_from(std::string_view key, uint64_t size, const ContentReader& read);
-  // Like put() with kIfAbsent. `file` must be a durable, immutable local file with the same content. A store on the
-  // same file system creates a hard link to it instead of writing a copy.
-  virtual Status put_or_link(std::string_view key, ByteView content, const std::string& /*file*/) {
-    return put(key, content, PutMode::kIfAbsent);
-  }
   // A store on the same file system can share an immutable file with its caller, through a hard link. These return
   // false if that is not possible, or if the new name exists. The caller then copies the content.
   virtual bool link_from_file(std::string_view /*key*/, const std::string& /*durable_file*/) { return false; }

@@ -45,9 +45,6 @@ class SharedDirectoryStore final : public ObjectStore {
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override {
     return call([&] { return store_->put_from(key, size, read); });
   }
-  Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
-    return call([&] { return store_->put_or_link(key, content, file); });
-  }
   bool link_from_file(std::string_view key, const std::string& file) override {
     return call([&] { return Result<bool>(store_->link_from_file(key, file)); }).value_or(false);
   }

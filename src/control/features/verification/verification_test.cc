@@ -107,7 +107,6 @@ TEST(Drill, ItsViewOfTheStoreRefusesEveryChange) {
   EXPECT_TRUE(view->get("a"));
   EXPECT_FALSE(view->put("b", {}, PutMode::kReplace));
   EXPECT_FALSE(view->put_from("b", 1, [](uint64_t, MutableByteView) { return Status(); }));
-  EXPECT_FALSE(view->put_or_link("b", {}, ""));
   EXPECT_FALSE(view->copy("a", "b"));
   EXPECT_FALSE(view->remove("a"));
   EXPECT_FALSE(view->remove_many(std::vector<std::string>{"a"}));
