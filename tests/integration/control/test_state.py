@@ -173,3 +173,9 @@ def test_the_endpoints_of_the_api_need_no_tcp_ports(api):
 
     with psycopg.connect(host="127.0.0.1", port=main.open_port(), user="cloud_admin", dbname="neondb") as session:
         assert session.execute("TABLE t").fetchall() == [(7,)]
+
+
+def test_a_size_of_0_is_refused_where_it_could_be_taken_for_no_limit(api):
+    for name in "cache-budget", "memory-budget", "pageserver-memory":
+        assert "must not be 0" in api.cluster.expect_error("config", "set", name, "0")
+        api.cluster.helium("config", "set", name, "")

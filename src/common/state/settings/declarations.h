@@ -84,9 +84,9 @@
   X(uint16_t, endpoint_port, {55432}, "endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534),               \
     "Lowest port for endpoints that have their own pair of TCP ports.")                                            \
   X(bool, pgpass, {false}, "pgpass", kEndpointRestart, flag, "Write the password of cloud_admin to ~/.pgpass.")    \
-  X(std::optional<uint64_t>, cache_budget_bytes, {}, "cache-budget", kImmediate, size,                             \
+  X(std::optional<uint64_t>, cache_budget_bytes, {}, "cache-budget", kImmediate, positive_size,                    \
     "Disk space for the caches of all endpoints of a machine. Default: 25 % of the disk.")                         \
-  X(std::optional<uint64_t>, pageserver_memory_bytes, {}, "pageserver-memory", kPageserverRestart, size,           \
+  X(std::optional<uint64_t>, pageserver_memory_bytes, {}, "pageserver-memory", kPageserverRestart, positive_size,  \
     "Memory for which a pageserver sizes its caches and buffers. Default: that of its machine or cgroup.")         \
   X(std::optional<uint64_t>, temp_limit_bytes, {}, "temp-limit", kEndpointRestart, size,                           \
     "Disk space for each endpoint's temporary files, such as 10GB. Default: 25 % of the free space.")              \

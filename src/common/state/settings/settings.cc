@@ -135,12 +135,18 @@ Setting port_setting(const char* name, Effect effect, auto front, const char* de
           description};
 }
 
+Result<uint64_t> parse_positive_size(const std::string& text) {
+  HELIUM_ASSIGN(const uint64_t bytes, parse_size(text));
+  if (bytes > 0) return bytes;
+  return fail(ErrorCode::kInvalid, "the size must not be 0", "Give a size such as 4GB, or '' for the default.");
+}
+
 // Shows the budget of the most recently added pageserver, and sets that of all pageservers.
-Setting budget_setting(const char* name, std::string PageserverConfig::* budget, const char* description) {
+Setting budget_setting(const char* name, std::string PageserverConfig::* budget, auto parse, const char* description) {
   return {name, Effect::kPageserverRestart,
           [=](const ClusterConfig& config) { return config.pageservers.back().*budget; },
           [=](ClusterConfig& config, const std::string& text) -> Status {
-            if (!text.empty()) HELIUM_TRY(parse_size(text));
+            if (!text.empty()) HELIUM_TRY(parse(text));
             for (PageserverConfig& pageserver : config.pageservers) pageserver.*budget = text;
             return {};
           },
@@ -172,6 +178,7 @@ std::vector<Setting> make_settings() {
   const Codec<bool> flag{parse_switch, [](bool value) { return value ? "true" : "false"; }};
   const Codec<uint32_t> limit = number_codec<uint32_t>(0, UINT32_MAX), period{parse_period, format_duration};
   const auto size = optional_codec(Codec<uint64_t>{parse_size, format_exact_size});
+  const auto positive_size = optional_codec(Codec<uint64_t>{parse_positive_size, format_exact_size});
   const Codec<uint64_t> size_or_zero{
       [](const std::string& value) { return value.empty() ? Result<uint64_t>(0) : parse_size(value); },
       [](uint64_t bytes) { return bytes == 0 ? "" : format_exact_size(bytes); }};
@@ -193,13 +200,13 @@ std::vector<Setting> make_settings() {
                    "Address on which the proxy listens. Use 0.0.0.0 to accept connections from other machines."),
       port_setting("proxy-port", kProxyRestart, FIELD(proxy.listen),
                    "Port of the proxy. The next port serves its status and metrics."),
-      budget_setting("disk-budget", &PageserverConfig::disk_budget,
+      budget_setting("disk-budget", &PageserverConfig::disk_budget, parse_size,
                      "Maximum size of the layer files on a pageserver's disk, such as 100GB. Default: no limit."),
       budget_setting(
-          "memory-budget", &PageserverConfig::memory_budget,
+          "memory-budget", &PageserverConfig::memory_budget, parse_positive_size,
           "Memory of a pageserver for WAL that is not yet in layer files. The default depends on pageserver-memory."),
       budget_setting(
-          "job-budget", &PageserverConfig::job_budget,
+          "job-budget", &PageserverConfig::job_budget, parse_size,
           "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 32MB per core, and at least 256MB."),
       make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint),
                    "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT]."),
