@@ -180,8 +180,11 @@ Result<std::set<TenantId>> find_tenants_without_wal(state::ClusterConfig config,
   std::set<TenantId> tenants;
   for (const std::string& project : options.projects_without_wal) {
     if (project.empty()) return fail(ErrorCode::kInvalid, "--skip-wal-of needs the name or id of a project");
-    HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(config, project));
-    tenants.insert(tenant->id);
+    auto tenant = clients::find_tenant(config, project);
+    if (!tenant)
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' does not name one project of the backup", project),
+                  "Give the id from the progress lines, or a name that --dry-run prints.");
+    tenants.insert((*tenant)->id);
   }
   return tenants;
 }

@@ -33,8 +33,8 @@ struct BackupCheck {
   // If the WAL after the layers has no commit, last_commit_time is the time at which the pageserver last noted new WAL.
   RecoveryEnd end;
   std::vector<BackupDamage> damage;
-  uint32_t excess_record_bytes =
-      0;  // The length of the longest record after the layers that exceeds the default StepLimits, or 0.
+  // The length of the longest record after the layers that exceeds the default StepLimits, or 0.
+  uint32_t excess_record_bytes = 0;
   bool has_intact_layers = false;  // If true, the damage concerns only the WAL after the layers, or an ancestor.
 };
 using BackupChecks = std::map<TimelineId, BackupCheck>;

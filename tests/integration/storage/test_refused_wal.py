@@ -125,7 +125,8 @@ def test_no_project_can_block_the_restore_of_the_others(make_cluster, temp_dir):
     assert [rows(each) for each in projects] == [[1, 2], [1, 2], [1], [1]]
     assert "is stalled" not in cluster.run("doctor", check=False).stdout
     cluster.stop()
-    assert "The backup is complete" in cluster.helium(*restore, "--dry-run")
+    assert "excludes" in failure(cluster, *restore, "--dry-run"), "a preview would promise the commits that are skipped"
+    assert "The backup is complete" in cluster.helium(*restore[:-2], "--dry-run")
 
 
 def test_a_branch_point_after_the_record_cannot_block_a_restore_with_the_safekeeper(make_cluster, temp_dir):

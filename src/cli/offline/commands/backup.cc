@@ -185,6 +185,7 @@ void add_backup_commands(CommandLine& line) {
       .option(
           "--skip-wal-of", options.projects_without_wal,
           "Name or id of a project whose WAL takes too long to replay. It loses the commits that are not replayed yet.")
+      .excludes("--dry-run")
       .option("--pg-distrib-dir", options.machine.pg_distrib_dir,
               "Directory with the PostgreSQL installations on this machine. Default: that of the original.")
       .option("--address", options.node.host,
