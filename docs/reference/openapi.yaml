@@ -4138,7 +4138,7 @@ components:
         active_time: {type: integer, description: 'The same as `active_time_seconds`.'}
         synthetic_storage_size:
           type: integer
-          description: The compressed size of all branches and their history, without retained WAL. It is measured once a minute.
+          description: The compressed size of all branches and their history, without retained WAL and without the changes that the pageserver has only in memory. It is measured once a minute.
         data_storage_bytes_hour: {type: integer, description: That size multiplied by the hours for which it was stored this month.}
         cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
         written_data_bytes: {type: integer, description: The WAL that was written this month.}

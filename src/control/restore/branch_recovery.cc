@@ -172,7 +172,7 @@ Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool 
     return fail(ErrorCode::kInvalid,
                 fmt::format("most safekeepers of branch '{}' are stopped or have lost it: {}", timeline.branch_name,
                             describe_possible_loss(copies)),
-                "Nothing was changed. If the other safekeepers still have their disks, run 'helium start' and lose "
+                "Nothing was changed. If the stopped safekeepers still have their disks, run 'helium start' and lose "
                 "nothing. Otherwise run this command with --accept-loss, which also drops the branch's replication "
                 "slots.");
   }

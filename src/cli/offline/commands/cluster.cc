@@ -232,6 +232,9 @@ Status init_cluster(InitOptions options) {
   // Store the configuration last, because a directory counts as an initialized cluster as soon as it has one.
   HELIUM_TRY(cluster.store());
   warn_of_taken_ports(cluster);
+  if (cluster.config.safekeepers.size() == 2)
+    print_progress(
+        "note: commits wait while either of two safekeepers is down. It takes three to continue without one.");
   note_other_backup(cluster);
   HELIUM_TRY(create_cluster_key(cluster));
   if (cluster.config.isolation.enabled) print_line("Each endpoint will run in its own sandbox.");
