@@ -25,7 +25,9 @@ void set_time_slice(TimeSlice slice) {
 }
 
 std::optional<TimeSlice> TimeSliceChoice::update(uint64_t pages_served, TimePoint now) {
-  if (slice_ && now - period_start_ < kPeriod) return std::nullopt;
+  constexpr uint64_t kPagesPerPeriodMax = kPagesPerSecondMax * kPeriod.count() / 1000;
+  if (slice_ && now - period_start_ < kPeriod && pages_served - pages_at_period_start_ <= kPagesPerPeriodMax)
+    return std::nullopt;
   const std::chrono::duration<double> elapsed = now - std::exchange(period_start_, now);
   const auto pages = static_cast<double>(pages_served - std::exchange(pages_at_period_start_, pages_served));
   const TimeSlice slice =
