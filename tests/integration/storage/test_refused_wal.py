@@ -125,7 +125,7 @@ def test_no_project_can_block_the_restore_of_the_others(make_cluster, temp_dir):
     assert [rows(each) for each in projects] == [[1, 2], [1, 2], [1], [1]]
     assert "is stalled" not in cluster.run("doctor", check=False).stdout
     cluster.stop()
-    assert "excludes" in failure(cluster, *restore, "--dry-run"), "a preview would promise the commits that are skipped"
+    assert "excludes" in cluster.run(*restore, "--dry-run", check=False).stderr, "a preview would promise the commits that are skipped"
     assert "The backup is complete" in cluster.helium(*restore[:-2], "--dry-run")
 
 
