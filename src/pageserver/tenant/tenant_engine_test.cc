@@ -222,7 +222,7 @@ TEST_F(Owners, AShortRecoveryNamesItsFirstCause) {
     writer.append_record(record.build(last_start_));
     writer.append_switch();
     std::ranges::copy(writer.wal(), &segment[pg::wal_segment_offset(first_)]);
-    return recover_from(segment);
+    return recover_from(compress_segment(segno, segno, segment));
   };
   const RecoveryEnd damaged = recover_from(as_bytes("damaged"));
   EXPECT_TRUE(damaged.lsn == first_ && !damaged.gap_lsn && damaged.record_error.empty());
