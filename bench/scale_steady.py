@@ -59,8 +59,9 @@ def main(argv):
     parser.add_argument("--scale", type=int, default=700, help="pgbench's scale (default: 700, which is 10 GB)")
     parser.add_argument("--seconds", type=int, default=1800)
     parser.add_argument("--clients", type=int, default=8)
+    parser.add_argument("--pageserver-memory", default="1GB", help="small enough that the caches fill early in the run (default: 1GB)")
     options = parser.parse_args(argv)
-    with s3_cluster(ControlPlaneCluster, 1) as (cluster, store):
+    with s3_cluster(ControlPlaneCluster, 1, "--pageserver-memory", options.pageserver_memory) as (cluster, store):
         store.slow_down()
         branch = cluster.api.project(history_retention_seconds=120)
         subprocess.run([PG_BIN / "pgbench", "-i", "-IdtGvp", f"-s{options.scale}", branch.uri], check=True)
