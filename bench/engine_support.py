@@ -58,7 +58,7 @@ class PageClient:
     def __init__(self, cluster, timeline=None):
         self.socket = socket.create_connection(("127.0.0.1", cluster.pageserver_port))
         self.reader = self.socket.makefile("rb")
-        self.request(1, b"HLM1" + struct.pack("<H", 4) + bytes.fromhex(cluster.tenant_id + (timeline or cluster.main_id)) + bytes(9))
+        self.request(1, b"HLM1" + struct.pack("<H", 6) + bytes.fromhex(cluster.tenant_id + (timeline or cluster.main_id)) + bytes(17))
 
     def request(self, kind, payload):
         self.socket.sendall(struct.pack("<IB", len(payload) + 1, kind) + payload)

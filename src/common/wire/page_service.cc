@@ -116,14 +116,14 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
   if (in.u32() != kPageServiceMagic)
     return fail(ErrorCode::kCorrupt, "decode page service message: not a Helium page service client (wrong magic)");
   Hello message;
-  message.version = in.u16();
-  if (message.version < kPageServiceVersionMin || message.version > kPageServiceVersion)
+  if (const uint16_t version = in.u16(); version != kPageServiceVersion)
     return fail(ErrorCode::kUnsupportedVersion, "decode page service message: the client uses protocol version " +
-                                                    std::to_string(message.version) + ", but the pageserver supports " +
-                                                    std::to_string(kPageServiceVersionMin) + " to " +
+                                                    std::to_string(version) + ", but the pageserver uses version " +
                                                     std::to_string(kPageServiceVersion));
   message.timeline.tenant.bytes = in.array<16>();
   message.timeline.timeline.bytes = in.array<16>();
+  message.shard_number = in.u32();
+  message.shard_split = in.u32();
   message.term = in.u64();
   message.primary = in.flag();
   if (in.remaining() > 0) {
@@ -207,7 +207,7 @@ Result<ClientMessage> decode_progress_request(FrameReader& in) {
 }
 
 Result<ServerMessage> decode_progress_reply(FrameReader& in) {
-  const ProgressReply message{in.u64(), in.lsn(), in.lsn(), in.lsn(), in.remaining() > 0 ? in.u32() : 0};
+  const ProgressReply message{in.u64(), in.lsn(), in.lsn(), in.lsn(), in.u32()};
   if (!in.complete()) return malformed("ProgressReply");
   return message;
 }
@@ -381,9 +381,11 @@ Bytes encode(const ClusterName& message) {
 Bytes encode(const Hello& message) {
   FrameWriter out(PageMessageType::kHello);
   out.u32(kPageServiceMagic);
-  out.u16(message.version);
+  out.u16(kPageServiceVersion);
   out.raw(message.timeline.tenant.bytes.data(), 16);
   out.raw(message.timeline.timeline.bytes.data(), 16);
+  out.u32(message.shard_number);
+  out.u32(message.shard_split);
   out.u64(message.term);
   out.u8(message.primary);
   if (!message.history.empty()) {
@@ -469,7 +471,7 @@ Bytes encode(const ProgressReply& message) {
   FrameWriter out(PageMessageType::kProgressReply);
   out.u64(message.request_id);
   for (const Lsn lsn : {message.received_lsn, message.flushed_lsn, message.uploaded_lsn}) out.lsn(lsn);
-  if (message.compaction_debt > 0) out.u32(message.compaction_debt);
+  out.u32(message.compaction_debt);
   return out.finish();
 }
 

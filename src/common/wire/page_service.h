@@ -33,6 +33,7 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/shard_id.h"
 #include "common/pg/files/control_file.h"
 #include "common/pg/rel.h"
 #include "common/wire/term_history.h"
@@ -40,8 +41,7 @@
 namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
-inline constexpr uint16_t kPageServiceVersion = 5;         // The current version. A client sends its own in Hello.
-inline constexpr uint16_t kPageServiceVersionMin = 4;      // The oldest client version that a server accepts.
+inline constexpr uint16_t kPageServiceVersion = 6;         // A server accepts no other version in Hello.
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
 inline constexpr size_t kReplyPartLength = 4 * 1024 * 1024;
@@ -99,11 +99,12 @@ struct Hello {
   // compute with an outdated term gets.
   uint64_t term = 0;
   bool primary = false;  // True for a compute that writes, false for tools and replicas.
-  uint16_t version = kPageServiceVersion;
-  // Since version 4: the last entries (at most kMaxHelloTerms) of the term history with which a primary was elected. If
-  // the pageserver holds WAL of a different history, it responds with kExists to the Hello or to any later request. Not
-  // sent if empty.
+  // The last entries (at most kMaxHelloTerms) of the term history with which a primary was elected. If the pageserver
+  // holds WAL of a different history, it responds with kExists to the Hello or to any later request.
   TermHistory history{};
+  uint32_t shard_number = 0, shard_split = 0;
+
+  ShardId shard() const { return {timeline.tenant, shard_number, shard_split}; }
   friend bool operator==(const Hello&, const Hello&) = default;
 };
 
@@ -160,7 +161,8 @@ struct ListSlruRequest {
 };
 
 // Requests the data that a compute needs to start at exactly `lsn`, which must be the end of a record. The pageserver
-// waits until it has that WAL, and fetches it from `wal_source` if necessary.
+// waits until it has that WAL, and fetches it from `wal_source` if necessary. A shard other than 0 lacks that
+// data. It waits and checks the start like shard 0, and then responds with a ProgressReply.
 struct BootstrapRequest {
   uint64_t request_id = 0;
   Lsn lsn;
@@ -196,7 +198,7 @@ struct ProgressReply {
   Lsn received_lsn;
   Lsn flushed_lsn;
   Lsn uploaded_lsn;              // Also 0 if the pageserver no longer owns the tenant and has stopped uploading.
-  uint32_t compaction_debt = 0;  // Since version 5: the number of excess layer files that wait for compaction.
+  uint32_t compaction_debt = 0;  // The number of excess layer files that wait for compaction.
   friend bool operator==(const ProgressReply&, const ProgressReply&) = default;
 };
 

@@ -159,10 +159,10 @@ TEST(PageService, APieceLiesInsideItsFile) {
 
 TEST(PageService, HelloOfAnEarlierVersionIsRefused) {
   Bytes frame = encode(Hello{});
-  frame[kFrameHeaderSize + 4] = std::byte{1};
+  frame[kFrameHeaderSize + 4] = std::byte{5};
   const auto decoded = decode_client_message(header_of(frame).type, payload_of(frame));
   ASSERT_FALSE(decoded.has_value());
-  EXPECT_TRUE(decoded.error().message.contains("protocol version 1"));
+  EXPECT_TRUE(decoded.error().message.contains("protocol version 5"));
 }
 
 TEST(PageService, ClientMessagesSurviveTheTrip) {
@@ -245,10 +245,10 @@ TEST(PageService, ABootstrapPathMayNotLeaveTheDataDirectory) {
   }
 }
 
-TEST(PageService, ProgressTravelsAsInVersion3) {
-  std::ifstream file(source_path("tests/compat/page_service_progress_v3.bin"), std::ios::binary);
+TEST(PageService, ProgressMatchesTheGoldenFile) {
+  std::ifstream file(source_path("tests/compat/page_service_progress_v6.bin"), std::ios::binary);
   const std::string golden{std::istreambuf_iterator<char>(file), {}};
-  const ProgressReply progress{9, Lsn(0x3000), Lsn(0x2000), Lsn(0x1000)};
+  const ProgressReply progress{9, Lsn(0x3000), Lsn(0x2000), Lsn(0x1000), 5};
   const Bytes request = encode(ProgressRequest{9, 1 << 30, Lsn(0x4000), "127.0.0.1:5454"}), reply = encode(progress);
   EXPECT_EQ(std::string(as_text(request)) += as_text(reply), golden);
   EXPECT_EQ(server_round_trip<ProgressReply>(reply), progress);
@@ -256,17 +256,10 @@ TEST(PageService, ProgressTravelsAsInVersion3) {
     EXPECT_FALSE(decode_server_message(header_of(reply).type, payload_of(reply).first(size)));
 }
 
-TEST(PageService, ACompactionDebtFollowsThePositions) {
-  const ProgressReply progress{9, Lsn(0x3000), Lsn(0x2000), Lsn(0x1000), 5};
-  const Bytes reply = encode(progress);
-  EXPECT_EQ(as_text(payload_of(reply).subspan(32)), std::string_view("\5\0\0\0", 4));
-  EXPECT_EQ(server_round_trip<ProgressReply>(reply), progress);
-}
-
-TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
-  std::ifstream file(source_path("tests/compat/page_service_hello_v4.bin"), std::ios::binary);
+TEST(PageService, HelloMatchesTheGoldenFile) {
+  std::ifstream file(source_path("tests/compat/page_service_hello_v6.bin"), std::ios::binary);
   const std::string golden{std::istreambuf_iterator<char>(file), {}};
-  Hello hello{{}, 7, true, 4, {{3, Lsn(0x16B3740)}, {7, Lsn(0x16B5A50)}}};
+  Hello hello{{}, 7, true, {{3, Lsn(0x16B3740)}, {7, Lsn(0x16B5A50)}}, 3, 5};
   hello.timeline.tenant.bytes.fill(0x11);
   hello.timeline.timeline.bytes.fill(0x22);
   const auto decode = [](const Bytes& frame) {
@@ -276,8 +269,6 @@ TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
   EXPECT_EQ(std::get<Hello>(decode(encode(hello)).value()), hello);
   hello.term = 8;
   EXPECT_FALSE(decode(encode(hello))) << "the history must end in the primary's term";
-  hello.version = 3;
-  EXPECT_EQ(decode(encode(hello)).error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(PageService, ALaterProtocolVersionIsNamed) {

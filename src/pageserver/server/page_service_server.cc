@@ -27,7 +27,8 @@ struct PageServiceServer::Connection {
   RequestReader input{output.channel()};
   Bytes pending_output;  // Responses that the connection's own thread produced. It sends them before it blocks.
   wire::Hello hello;
-  pid_t sandbox = 0;  // See accept_tcp_or_sandbox().
+  pid_t sandbox = 0;           // See accept_tcp_or_sandbox().
+  uint32_t counted_shard = 0;  // See is_at_sandbox_limit(). The server's mutex protects it.
   std::optional<auth::TokenWatch> token_watch;
   std::shared_ptr<Timeline> timeline;  // Set by the handshake.
   std::shared_ptr<void> reservation;   // Counts the connection in its tenant's account.
@@ -156,6 +157,13 @@ void PageServiceServer::stop() {
   sender_.stop();
 }
 
+bool PageServiceServer::is_at_sandbox_limit(pid_t sandbox, uint32_t shard_number) const {
+  const auto counts = [&](const std::shared_ptr<Connection>& each) {
+    return each->sandbox == sandbox && each->counted_shard == shard_number && !each->ended;
+  };
+  return sandbox != 0 && std::ranges::count_if(connections_, counts) >= kConnectionsPerSandboxMax;
+}
+
 void PageServiceServer::accept_loop() {
   AcceptBackoff backoff;
   while (true) {
@@ -171,8 +179,7 @@ void PageServiceServer::accept_loop() {
     backoff.succeeded("page service");
     // At the connection limit, reject the client. Its socket is closed when it goes out of scope.
     if (connections_.size() >= connections_max_) continue;
-    if (sandbox != 0 && std::ranges::count(connections_, sandbox, &Connection::sandbox) >= kConnectionsPerSandboxMax)
-      continue;
+    if (is_at_sandbox_limit(sandbox, 0)) continue;
     // TCP keepalives detect a compute that has vanished, which would otherwise stay registered as a primary forever.
     enable_keepalive(*socket);
     auto connection = std::make_shared<Connection>(std::move(*socket), timeout_);
@@ -319,6 +326,9 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   connection->output.set_account(account.shared_from_this());
   {
     const MutexLock lock(mutex_);
+    if (hello->shard_number != 0 && is_at_sandbox_limit(connection->sandbox, hello->shard_number))
+      return fail(ErrorCode::kUnavailable, "the endpoint has too many connections to this shard");
+    connection->counted_shard = hello->shard_number;
     connection->reservation = account.reserve_connection(connections_max_ - connections_.size());
   }
   if (!connection->reservation)
@@ -363,7 +373,7 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   else if (Status allowed = connection->check_may_serve(); !allowed)
     frames = encode_error_reply(id, std::move(allowed).error());
   else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
-    frames = encode(handle_progress(tenants_, *connection->timeline, *progress, connection->hello.version));
+    frames = encode(handle_progress(tenants_, *connection->timeline, *progress));
   else if (can_serve_inline(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
     frames = try_serve_inline(*connection, request);
   if (frames)
@@ -443,7 +453,8 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
       if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_primary_may_start());
       HELIUM_TRY(timeline.check_primary_start(bootstrap->lsn));
     }
-    return handle_bootstrap(timeline, *bootstrap);
+    if (connection.hello.shard_number == 0) return handle_bootstrap(timeline, *bootstrap);
+    return encode(wire::ProgressReply{.request_id = bootstrap->request_id, .received_lsn = timeline.last_record_lsn()});
   }
   if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message))
     return handle_bootstrap_files(timeline, *files);

@@ -60,6 +60,8 @@ class PageServiceServer {
   struct Request;
   struct Job;
 
+  // A sandbox's limit applies to each shard. A connection counts for shard 0 until its handshake names another one.
+  bool is_at_sandbox_limit(pid_t sandbox, uint32_t shard_number) const REQUIRES(mutex_);
   void accept_loop();
   void serve(const std::shared_ptr<Connection>& connection);
   Status handshake(const std::shared_ptr<Connection>& connection);

@@ -345,7 +345,7 @@ TEST_F(PageService, APrimaryGetsNoBootstrapBeforeTheEndOfCommittedWal) {
 }
 
 TEST_F(PageService, APrimaryGetsNoPagesOnceWalOfAnotherHistoryIsIngested) {
-  const wire::Hello hello{id_, 2, true, wire::kPageServiceVersion, {{1, kStart}, {2, at_}}};
+  const wire::Hello hello{id_, 2, true, {{1, kStart}, {2, at_}}};
   Client primary(server_->port(), hello);
   primary.expect<wire::HelloAck>();
   primary.send(encode(pages(1, Lsn::max(), at_, {0})));

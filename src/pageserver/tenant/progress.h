@@ -11,11 +11,11 @@
 namespace helium::pageserver {
 
 inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& timeline,
-                                           const wire::ProgressRequest& request, uint16_t client_version) {
+                                           const wire::ProgressRequest& request) {
   wire::ProgressReply reply{.request_id = request.request_id};
   if (const auto tenant = tenants.tenant(timeline.id().tenant); tenant && (*tenant)->check_active())
     reply.uploaded_lsn = timeline.store()->remote().uploaded_lsn();
-  if (client_version >= 5) reply.compaction_debt = timeline.store()->writer().compaction_debt();
+  reply.compaction_debt = timeline.store()->writer().compaction_debt();
   reply.flushed_lsn = timeline.disk_consistent_lsn();
   reply.received_lsn = std::max(timeline.last_record_lsn(), reply.flushed_lsn);
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.request_flush();

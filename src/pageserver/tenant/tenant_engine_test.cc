@@ -197,8 +197,7 @@ TEST_F(Owners, AClientOfVersion4GetsNoCompactionDebt) {
   options_.store.limits.level0_files_slow = 0;
   const auto a = start("a");
   use(*a);
-  EXPECT_GT(handle_progress(*a, *timeline_, {}, wire::kPageServiceVersion).compaction_debt, 0u);
-  EXPECT_EQ(handle_progress(*a, *timeline_, {}, 4).compaction_debt, 0u);
+  EXPECT_GT(handle_progress(*a, *timeline_, {}).compaction_debt, 0u);
 }
 
 // The store has the timeline's current segment and the one after the next, whose upload began before that of the next

@@ -45,7 +45,7 @@ class PageServiceClient(RawConnection):
         super().__init__(cluster.pageserver_port)
         if token:
             self.send(4, encode_string("") + encode_string("") + encode_string(token))
-        self.request(1, b"HLM1\4\0" + bytes.fromhex(cluster.tenant_id + cluster.main_id) + struct.pack("<Q?", term, term > 0))
+        self.request(1, b"HLM1\6\0" + bytes.fromhex(cluster.tenant_id + cluster.main_id) + struct.pack("<8xQ?", term, term > 0))
 
     def send(self, kind, payload):
         self.socket.sendall(struct.pack("<IB", len(payload) + 1, kind) + payload)

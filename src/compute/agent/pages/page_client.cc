@@ -300,11 +300,8 @@ Status PageClient::handshake(auth::Channel& socket) {
   if (own_cluster().is_known() || auth::is_enabled())
     handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
   const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
-  const Bytes hello = wire::encode(wire::Hello{options_.timeline,
-                                               options_.term,
-                                               options_.primary,
-                                               wire::kPageServiceVersion,
-                                               {last_terms.begin(), last_terms.end()}});
+  const Bytes hello = wire::encode(
+      wire::Hello{options_.timeline, options_.term, options_.primary, {last_terms.begin(), last_terms.end()}});
   handshake_bytes.insert(handshake_bytes.end(), hello.begin(), hello.end());
   HELIUM_TRY(socket.send_all(handshake_bytes));
   Bytes payload;
