@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/check.h"
+#include "pageserver/layer/ownership.h"
 
 namespace helium::layer {
 
@@ -17,12 +18,11 @@ bool LiveBlocks::contains(const Key& key) const {
   return !key.is_block() || count({key, key.next()}) > 0;
 }
 
-uint64_t LiveBlocks::count(const KeyRange& keys) const {
+uint64_t LiveBlocks::count(const KeyRange& keys, const pg::BlockOwnership& ownership) const {
   uint64_t blocks = 0;
   for (auto run = std::ranges::upper_bound(runs_, keys.start, {}, &KeyRange::end);
        run != runs_.end() && run->start < keys.end; ++run) {
-    const KeyRange overlap = run->intersect(keys);
-    blocks += overlap.end.blkno() - overlap.start.blkno();
+    blocks += count_owned_blocks(ownership, run->intersect(keys));
   }
   return blocks;
 }

@@ -8,6 +8,7 @@
 
 #include <vector>
 
+#include "common/pg/block_ownership.h"
 #include "pageserver/layer/compaction/retention.h"
 #include <memory>
 
@@ -25,7 +26,8 @@ class LiveBlocks {
   // Returns true if the key's block exists. Keys that are neither blocks nor ranges of zero pages always count as
   // existing.
   bool contains(const Key& key) const;
-  uint64_t count(const KeyRange& keys) const;    // returns the number of live blocks in the range
+  // Returns the number of live blocks in the range that belong to `ownership`.
+  uint64_t count(const KeyRange& keys, const pg::BlockOwnership& ownership = {}) const;
   size_t forks() const { return runs_.size(); }  // returns the number of forks and segments that have blocks
   // Replaces the blocks of one fork or segment, whose possible keys are `fork`, by those that `source` has there.
   void replace(const KeyRange& fork, const LiveBlocks& source);

@@ -43,6 +43,7 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::create(const fs::path& dir
     if (create.ancestor_lsn != create.start_lsn)
       return fail(ErrorCode::kInvalid, "could not create timeline: start_lsn of a branch must equal its ancestor_lsn");
     index.ancestor = TimelineIndex::Ancestor{create.ancestor->timeline_id(), create.ancestor_lsn};
+    index.ownership = create.ancestor->ownership();
     HELIUM_TRY(create.ancestor->history().retain_branch_point(index.timeline_id, create.ancestor_lsn));
   }
   // The index is written last, because the directory is not a timeline without it.
@@ -65,7 +66,10 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::open(const fs::path& dir, 
     }
     HELIUM_TRY(ancestor->history().retain_branch_point(index.timeline_id, index.ancestor->lsn));
   }
-  HELIUM_ASSIGN(auto state, StoreState::open(dir, options, std::move(index)));
+  const auto ownership =
+      ancestor ? ancestor->state_->tree_ownership() : std::make_shared<TreeOwnership>(index.ownership);
+  HELIUM_TRY(ownership->narrow(index.ownership));
+  HELIUM_ASSIGN(auto state, StoreState::open(dir, options, std::move(index), ownership));
   return std::shared_ptr<TimelineStore>(new TimelineStore(std::move(options), std::move(state), std::move(ancestor)));
 }
 
@@ -88,10 +92,17 @@ TimelineStore::TimelineStore(StoreOptions options, std::unique_ptr<StoreState> s
     compactor_.wake();
     remote_.wake();
   };
+  state_->tree_ownership()->subscribe(this, [this] { compactor_.wake(); });
+}
+
+Status TimelineStore::narrow(pg::Striping striping) {
+  HELIUM_TRY(state_->tree_ownership()->narrow({ownership().number, striping}));
+  return index()->ownership == ownership() ? Status() : state_->publish([](TimelineIndex&) {});
 }
 
 void TimelineStore::stop() {
   stopping_ = true;
+  state_->tree_ownership()->unsubscribe(this);
   writer_.stop();
   compactor_.stop();
   remote_.stop();
@@ -105,6 +116,7 @@ std::shared_ptr<const TimelineIndex> TimelineStore::index() const {
 
 StoreStats TimelineStore::stats() const {
   StoreStats stats;
+  const uint32_t shard_count = ownership().striping.count;
   const std::shared_ptr<const StoreSnapshot> snapshot = state_->snapshot();
   stats.open_bytes = snapshot->open->memory();
   stats.frozen_layers = snapshot->frozen.size();
@@ -112,6 +124,7 @@ StoreStats TimelineStore::stats() const {
   for (const auto& [identity, file] : snapshot->map->files) {
     ++(file->range().is_image() ? stats.image_layers : stats.delta_layers);
     stats.layer_file_bytes += file->desc().file_size;
+    if (file->desc().is_unfiltered(shard_count)) stats.unfiltered_bytes += file->desc().file_size;
     if (!file->bytes().is_uploaded()) stats.not_uploaded_bytes += file->desc().file_size;
     stats.resident_bytes += file->bytes().local_bytes();
   }

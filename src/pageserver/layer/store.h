@@ -75,6 +75,8 @@ struct StoreStats {
   uint64_t not_uploaded_bytes = 0;  // the part of layer_file_bytes that is not known to be in the object store
   // The estimated part of layer_file_bytes that newer image layers supersede, and that only reads at old LSNs need.
   uint64_t history_bytes = 0;
+  // The part of layer_file_bytes that may still hold keys of other shards. Background jobs bring it to 0.
+  uint64_t unfiltered_bytes = 0;
   uint64_t flushes = 0;         // delta layers written
   uint64_t flush_errors = 0;    // attempts that failed and are retried
   uint64_t hot_images = 0;      // page images created during flushes
@@ -125,6 +127,14 @@ class TimelineStore {
   Result<TimelineIndex> stop_and_build_root_index();
   // Writes the index with `change` applied. The change must affect neither the layers nor the retention.
   Status update_index(const std::function<void(TimelineIndex&)>& change) { return state_->publish(change); }
+
+  // Returns the blocks that this shard stores. A root timeline and all its descendants share the value, which may
+  // narrow at any moment (ownership.h).
+  pg::BlockOwnership ownership() const { return state_->ownership(); }
+  // Gives up the blocks that other shards own under `striping`, in the whole tree, unless the ownership is already as
+  // narrow. Then it writes this store's index, if that has a wider ownership. Background jobs remove the foreign keys.
+  // Errors: those of TreeOwnership::narrow(). After an error of the disk, the ownership has narrowed only in memory.
+  Status narrow(pg::Striping striping);
 
   // --- properties ---
 

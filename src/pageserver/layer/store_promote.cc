@@ -137,6 +137,7 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   lineage.insert(lineage.begin(), {state_->map(), disk_consistent_lsn(), history_.branch_points()});
   HELIUM_TRY(root.layout.check(root.disk_consistent_lsn));
   ++root.version.sequence;
+  root.ownership = ownership();
   root.former_ancestor = std::exchange(root.ancestor, std::nullopt)->id;
   root.inherited_lsn = lineage.back().map->index.first_lsn();
   root.leases = merged_leases(lineage);

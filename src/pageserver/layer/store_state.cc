@@ -30,8 +30,10 @@ StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& opt
                        options.random, options.remote ? options.remote->claim_prefix() : "", !options.scheduler})) {}
 
 Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
-                                                     TimelineIndex index) {
+                                                     TimelineIndex index,
+                                                     std::shared_ptr<TreeOwnership> tree_ownership) {
   std::unique_ptr<StoreState> state(new StoreState(dir, options, index.timeline_id));
+  state->tree_ownership_ = std::move(tree_ownership);
   const MutexLock publish_lock(state->publish_mutex_);
   HELIUM_ASSIGN(LayerFiles files, state->open_files(index));
   const MutexLock snapshot_lock(state->snapshot_mutex_);
@@ -130,6 +132,7 @@ Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, co
   auto next = std::make_shared<LayerMap>(*previous);
   TimelineIndex& index = next->index;
   change(index);
+  index.ownership = ownership();
   if (generation_ != 0 || !layer_context_->store)
     index.version = {std::max(generation_, index.version.generation), index.version.sequence + 1};
   add_sample(index.samples, {index.disk_consistent_lsn, clock_()});

@@ -10,6 +10,7 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/files/mem_layer.h"
+#include "pageserver/layer/ownership.h"
 #include "pageserver/layer/store_options.h"
 #include "pageserver/layer/files/local_index.h"
 #include <unordered_map>
@@ -45,8 +46,10 @@ class StoreState {
 
   // Compares the directory with the index. Logs missing files, and removes crash leftovers that cannot be needed.
   static Result<std::unique_ptr<StoreState>> open(const std::filesystem::path& dir, const StoreOptions& options,
-                                                  TimelineIndex index);
+                                                  TimelineIndex index, std::shared_ptr<TreeOwnership> tree_ownership);
 
+  const std::shared_ptr<TreeOwnership>& tree_ownership() const { return tree_ownership_; }
+  pg::BlockOwnership ownership() const { return tree_ownership_->get(); }
   const std::shared_ptr<const LayerContext>& layer_context() const { return layer_context_; }
   std::shared_ptr<const StoreSnapshot> snapshot() const;  // pins its layers, so do not hold it for long
   std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
@@ -93,6 +96,7 @@ class StoreState {
   const std::shared_ptr<StoreCounters> counters_;
   const std::function<UnixSeconds()> clock_;
   const std::shared_ptr<const LayerContext> layer_context_;
+  std::shared_ptr<TreeOwnership> tree_ownership_;
   std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
   std::atomic<Lsn> settled_lsn_{Lsn()};
 

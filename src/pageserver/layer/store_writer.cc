@@ -182,7 +182,7 @@ Status StoreWriter::flush(FlushItem& item) {
   return state_.publish(change, item.layer.get());
 }
 
-Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
+Result<std::optional<LayoutEntry>> StoreWriter::write_level0(const FlushItem& item) {
   const LayerRange range{
       LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
   LayerOutput output(*state_.layer_context(), range, kFastCompression, UINT64_MAX, stopping_);
@@ -191,14 +191,18 @@ Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
   const Retention retain_all;
   VersionFilter filter({retain_all, compactor_.interpreter(), options_.limits.max_chain_records, range.last_lsn()},
                        output);
+  const pg::BlockOwnership ownership = state_.ownership();
+  output.set_filtered_count(ownership.striping.count);
   output.begin(range);
   HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
+    if (!owns_key(ownership, key)) return Status();
     return filter.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
                       entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
   }));
   HELIUM_TRY(filter.finish());
   HELIUM_TRY(output.end());
   HELIUM_TRY(output.finish());
+  if (output.entries().empty()) return std::nullopt;
   output.keep();
   ++flushes_;
   hot_images_ += filter.images();

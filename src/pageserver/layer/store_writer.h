@@ -104,7 +104,8 @@ class StoreWriter {
   Result<NextStep> flush_step();
   Result<bool> flush_oldest();  // returns false if the queue was empty
   Status flush(FlushItem& item) REQUIRES(flush_mutex_);
-  Result<LayoutEntry> write_level0(const FlushItem& item) REQUIRES(flush_mutex_);
+  // Returns nullopt if all keys of the layer have become foreign.
+  Result<std::optional<LayoutEntry>> write_level0(const FlushItem& item) REQUIRES(flush_mutex_);
 
   StoreState& state_;
   const StoreOptions& options_;

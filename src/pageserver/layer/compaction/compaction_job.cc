@@ -4,6 +4,7 @@
 
 #include "pageserver/layer/compaction/version_filter.h"
 #include "pageserver/layer/files/layer_prefetch.h"
+#include "pageserver/layer/ownership.h"
 
 namespace helium::layer {
 
@@ -55,7 +56,9 @@ CompactionJob::CompactionJob(const Context& context, const JobSpec& job)
     : context_(context),
       job_(job),
       index_(context.map.index),
-      output_(*context.layer_context, bounds(), kHighCompression, context.limits.partition_bytes, context.canceled) {}
+      output_(*context.layer_context, bounds(), kHighCompression, context.limits.partition_bytes, context.canceled) {
+  output_.set_filtered_count(context.ownership.striping.count);
+}
 
 LayerRange CompactionJob::bounds() const {
   const Layout& layout = index_.layout;
@@ -159,9 +162,11 @@ Status CompactionJob::copy(std::vector<MergeInput>& inputs, const Key& end, Lsn 
                         inputs.back().covers.last_lsn(), shadowed_from},
                        output_);
   while (const std::optional<Key> key = lowest_key(inputs, end)) {
+    const bool is_owned = owns_key(context_.ownership, *key);
     for (MergeInput& input : inputs) {
       while (input.has_more() && input.key() == *key) {
-        if (const EntryView& entry = input.cursor.entry(); input.covers.may_hold(*key, entry.position.lsn)) {
+        if (const EntryView& entry = input.cursor.entry();
+            is_owned && input.covers.may_hold(*key, entry.position.lsn)) {
           HELIUM_ASSIGN(SharedBytes value, input.cursor.value());
           Version version{entry.position.lsn, entry.kind, entry.will_init, std::move(value)};
           HELIUM_TRY(input.covers.is_image() ? output_.add(*key, version)
@@ -179,7 +184,7 @@ Status CompactionJob::copy(std::vector<MergeInput>& inputs, const Key& end, Lsn 
 Status CompactionJob::write_image(const KeyPartition& partition) {
   HELIUM_ASSIGN(const LiveBlocks live,
                 context_.interpreter.live_blocks(size_keys_for(partition.keys), index_.compacted_lsn()));
-  const uint64_t blocks = live.count(partition.keys);
+  const uint64_t blocks = live.count(partition.keys, context_.ownership);
   const uint64_t max_weight = split_weight(blocks * kPageBytes);
   output_.begin(bounds());
   if (blocks == 0 && partition.keys.start.is_block()) return output_.end();
@@ -188,7 +193,7 @@ Status CompactionJob::write_image(const KeyPartition& partition) {
   std::optional<Key> remainder_start;
   HELIUM_TRY(
       context_.reader.scan_latest(partition.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
-        if (!live.contains(key)) return true;
+        if (!live.contains(key) || !owns_key(context_.ownership, key)) return true;
         if (output_.entry_weight() >= max_weight)
           remainder_start = key;
         else

@@ -24,6 +24,7 @@ class CompactionJob {
     const Interpreter& interpreter;
     const CompactionLimits& limits;
     const std::atomic<bool>& canceled;
+    pg::BlockOwnership ownership;  // The output has only these blocks.
   };
   CompactionJob(const Context& context, const JobSpec& job);
 

@@ -13,6 +13,12 @@ bool has_image_at(const KeyPartition& partition, Lsn lsn) {
   return !partition.stack.empty() && partition.top_deltas() == 0 && partition.stack.back().covers.last_lsn() == lsn;
 }
 
+bool has_unfiltered_level0(const PickerInput& input) {
+  return std::ranges::any_of(input.index.layout.level0, [&](const LayoutEntry& entry) {
+    return entry.layer->is_unfiltered(input.ownership.striping.count);
+  });
+}
+
 JobSpec image_job(size_t partition) { return {JobSpec::Kind::kImage, {{partition, 0, 0}}}; }
 
 std::optional<JobSpec> unless_empty(JobSpec job) {
@@ -31,9 +37,17 @@ std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& p
 }
 
 std::optional<JobSpec> CompactionPicker::pick(const PickerInput& input) {
-  if (input.index.is_archived()) return std::nullopt;
+  if (input.index.is_archived() && input.ownership.striping.count == 1) return std::nullopt;
   update(input);
+  if (input.index.is_archived()) return filter(input);
   std::optional<JobSpec> job = drop(input);
+  if (job) return job;
+  // A split waits for filter jobs and ingest waits for level 0 jobs, so they take turns.
+  if (std::exchange(was_filter_job_, false)) job = level0(input);
+  if (!job) {
+    job = filter(input);
+    was_filter_job_ = job.has_value();
+  }
   if (!job) job = level0(input);
   if (!job) job = image(input);
   if (!job) job = merge(input, mergeable_, &CompactionRules::mergeable);
@@ -44,6 +58,8 @@ std::optional<JobSpec> CompactionPicker::pick(const PickerInput& input) {
 // --- following the index ---
 
 void CompactionPicker::update(const PickerInput& input) {
+  if (rules_.ownership != input.ownership) *this = {};
+  rules_.ownership = input.ownership;
   const Partitions previous = std::exchange(layout_.partitions, input.index.layout.partitions);
   const std::vector<PartitionChange> changes = partition_changes(previous, layout_.partitions);
   rules_.limits = input.limits;
@@ -113,6 +129,11 @@ void CompactionPicker::recheck_images(const KeyRange& keys) {
 
 void CompactionPicker::count_use(const LayoutEntry& entry, int sign) {
   used_weight_ += sign * static_cast<int64_t>(entry.weight);
+  if (entry.layer && entry.layer->is_unfiltered(rules_.ownership.striping.count)) {
+    FileUse& unfiltered = unfiltered_files_[entry.layer->identity()];
+    unfiltered = {entry.layer->range.keys.start, unfiltered.entries + sign};
+    if (unfiltered.entries == 0) unfiltered_files_.erase(entry.layer->identity());
+  }
   if (!entry.layer || entry.layer->weight < rules_.limits.min_gain_bytes) return;
   const uint64_t identity = entry.layer->identity();
   const auto file_weight = static_cast<int64_t>(entry.layer->weight);
@@ -150,7 +171,7 @@ std::optional<JobSpec> CompactionPicker::drop(const PickerInput& input) {
 std::optional<JobSpec> CompactionPicker::level0(const PickerInput& input) {
   const std::span files(input.index.layout.level0);
   if (files.empty() || input.failed.level0) return std::nullopt;
-  if (files.size() < input.limits.level0_files &&
+  if (files.size() < input.limits.level0_files && !has_unfiltered_level0(input) &&
       compacted_lsn_ >= std::max(rules_.retention.cutoff_lsn, input.compact_upto_lsn))
     return std::nullopt;
   if (std::ranges::any_of(full_, [&](const Key& key) { return !input.failed.overlaps(partition_at(key).keys); })) {
@@ -189,7 +210,7 @@ std::optional<JobSpec> CompactionPicker::image(const PickerInput& input) {
     if (live == nullptr) return std::nullopt;
     // With its own images, a branch's reads need not search its ancestors. Creating the images costs one such search
     // per page, so this waits until reads have already cost that much.
-    if (has_deep_reads && input.deep_reads >= live->count(KeyRange::all())) {
+    if (has_deep_reads && input.deep_reads >= live->count(KeyRange::all(), input.ownership)) {
       wants_own_images_ = true;
       recheck_images(KeyRange::all());
     }
@@ -241,18 +262,32 @@ std::optional<JobSpec> CompactionPicker::merge(const PickerInput& input, const P
 std::optional<JobSpec> CompactionPicker::repack(const PickerInput& input) {
   constexpr int64_t kUsedBytesPerWastedByte = 8;
   if (wasted_weight_ * kUsedBytesPerWastedByte < used_weight_) return std::nullopt;
-  JobSpec job{JobSpec::Kind::kMerge};
+  std::optional<JobSpec> job;
   size_t attempts = kJobInputsMax;  // This bounds the search if most partitions are excluded.
-  for (auto file = sparse_files_.begin(); file != sparse_files_.end() && job.parts.empty() && attempts-- > 0; ++file) {
-    FileUse remaining = file_uses_.at(file->second);
-    for (size_t number = layout_.partition_of(remaining.first_key); remaining.entries > 0; ++number, ++examined_) {
-      const KeyPartition& partition = layout_.partitions[number];
-      for (size_t i = 0; i < partition.stack.size(); ++i) {
-        if (!partition.stack[i].layer || partition.stack[i].layer->identity() != file->second) continue;
-        --remaining.entries;
-        if (!is_excluded(input, partition) && (job.parts.empty() || job.parts.back().partition != number))
-          job.parts.push_back({number, i, i + 1});
-      }
+  for (auto file = sparse_files_.begin(); file != sparse_files_.end() && !job && attempts-- > 0; ++file)
+    job = rewrite_file(input, file->second, file_uses_.at(file->second));
+  return job;
+}
+
+// Picks a job for a file that may have foreign keys. No special kind of job is needed, because every job omits them.
+std::optional<JobSpec> CompactionPicker::filter(const PickerInput& input) {
+  std::optional<JobSpec> job = has_unfiltered_level0(input) ? level0(input) : std::nullopt;
+  size_t attempts = input.running.ranges.empty() ? SIZE_MAX : kJobInputsMax;
+  for (auto file = unfiltered_files_.begin(); file != unfiltered_files_.end() && !job && attempts-- > 0; ++file)
+    job = rewrite_file(input, file->first, file->second);
+  return job;
+}
+
+// Builds a job that copies the entries of one file, except those in excluded partitions.
+std::optional<JobSpec> CompactionPicker::rewrite_file(const PickerInput& input, uint64_t identity, FileUse use) {
+  JobSpec job{JobSpec::Kind::kMerge};
+  for (size_t number = layout_.partition_of(use.first_key); use.entries > 0; ++number, ++examined_) {
+    const KeyPartition& partition = layout_.partitions[number];
+    for (size_t i = 0; i < partition.stack.size(); ++i) {
+      if (!partition.stack[i].layer || partition.stack[i].layer->identity() != identity) continue;
+      --use.entries;
+      if (!is_excluded(input, partition) && (job.parts.empty() || job.parts.back().partition != number))
+        job.parts.push_back({number, i, i + 1});
     }
   }
   return unless_empty(std::move(job));

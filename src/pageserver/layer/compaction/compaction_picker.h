@@ -63,6 +63,7 @@ struct PickerInput {
   Lsn compact_upto_lsn;     // If a caller requested it, level 0 is compacted up to this LSN even if that is not due.
   // If a caller requested it, deltas up to this LSN get a newer image layer even if that is not due.
   Lsn image_upto_lsn;
+  pg::BlockOwnership ownership{};  // Files that may have other blocks are rewritten.
 };
 
 // The picker of one timeline.
@@ -93,6 +94,8 @@ class CompactionPicker {
   std::optional<JobSpec> merge(const PickerInput& input, const PartitionSet& due,
                                StackSpan (CompactionRules::*rule)(const KeyPartition&) const);
   std::optional<JobSpec> repack(const PickerInput& input);
+  std::optional<JobSpec> filter(const PickerInput& input);
+  std::optional<JobSpec> rewrite_file(const PickerInput& input, uint64_t identity, FileUse use);
 
   Layout layout_{{}, {}};  // the partitions of the last call
   CompactionRules rules_;
@@ -109,6 +112,9 @@ class CompactionPicker {
   std::unordered_map<uint64_t, FileUse> file_uses_;     // by LayerDesc::identity()
   std::set<std::pair<double, uint64_t>> sparse_files_;  // those that are less than half used, by the used fraction
   int64_t used_weight_ = 0, wasted_weight_ = 0;         // The latter is the unused part of sparse_files_.
+
+  std::map<uint64_t, FileUse> unfiltered_files_;  // by LayerDesc::identity(), without level 0
+  bool was_filter_job_ = false;                   // whether the last job came from filter()
 };
 
 std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);

@@ -62,7 +62,7 @@ bool CompactionRules::needs_image(const KeyPartition& partition, const LiveBlock
   const uint64_t old_image = deltas > 0 ? partition.stack[deltas - 1].weight : 0;
   const uint64_t current_weight = old_image + weight_of(std::span(partition.stack).subspan(deltas));
   const bool holds_blocks = partition.keys.start.is_block();
-  const uint64_t new_image = holds_blocks ? live.count(partition.keys) * kPageBytes : old_image;
+  const uint64_t new_image = holds_blocks ? live.count(partition.keys, ownership) * kPageBytes : old_image;
   const auto gain = static_cast<uint64_t>(static_cast<double>(new_image) * variation(partition.keys.start.hash()));
   return (holds_blocks && new_image == 0) || current_weight >= new_image + std::max(gain, limits.min_gain_bytes);
 }

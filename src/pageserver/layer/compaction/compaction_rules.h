@@ -34,6 +34,7 @@ struct CompactionRules {
   CompactionLimits limits;
   Retention retention;
   size_t allowed_deltas = 0;
+  pg::BlockOwnership ownership{};
 
   // Returns the positions of the entries that are not visible at any retained LSN.
   std::vector<size_t> droppable(const KeyPartition& partition) const;

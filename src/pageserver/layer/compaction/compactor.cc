@@ -16,7 +16,8 @@ Compactor::Compactor(StoreState& state, const StoreOptions& options, const std::
 
 void Compactor::set_interpreter(const Interpreter* interpreter) {
   interpreter_ = interpreter;
-  if (state_.map()->files.size() > 1) wake();
+  const size_t files = state_.map()->files.size();
+  if (files > 1 || (files == 1 && state_.ownership().striping.count > 1)) wake();
 }
 
 void Compactor::wake(size_t tasks) {
@@ -125,7 +126,7 @@ std::optional<StartedJob> Compactor::start(const Interpreter& interpreter, const
   const auto live = [&]() REQUIRES(mutex_) { return live_blocks(interpreter, map); };
   std::optional<JobSpec> spec =
       planning_->picker.pick({map->index, options_.limits, running_, failed_, live, reader_.deep_reads(),
-                              request.compact_upto_lsn, request.image_upto_lsn});
+                              request.compact_upto_lsn, request.image_upto_lsn, state_.ownership()});
   options_.counters->examined_partitions += planning_->picker.take_examined_count();
   if (spec) {
     StartedJob job{std::move(*spec), map};
@@ -190,7 +191,9 @@ Status Compactor::publish(const JobSpec& spec, CompactionJob& job) {
 
 Status Compactor::finish(const StartedJob& started, const Interpreter& interpreter) {
   const JobSpec& spec = started.spec;
-  CompactionJob job({reader_, *started.map, state_.layer_context(), interpreter, options_.limits, canceled_}, spec);
+  CompactionJob job(
+      {reader_, *started.map, state_.layer_context(), interpreter, options_.limits, canceled_, state_.ownership()},
+      spec);
   job.output().set_rate_limiter(options_.job_rate_limiter.get());
   Status status;
   {

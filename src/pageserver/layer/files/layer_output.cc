@@ -26,7 +26,8 @@ Status LayerOutput::begin_key(const Key& key) {
   if (!entry_.layer && !bounds_.is_image()) entry_.covers.keys.start = key;
   if (!writer_) {
     file_ = {.range = {bounds_.kind, {entry_.covers.keys.start, bounds_.keys.end}, bounds_.lsns},
-             .id = new_layer_id(layer_context_.random())};
+             .id = new_layer_id(layer_context_.random()),
+             .filtered_count = filtered_count_};
     HELIUM_ASSIGN(writer_, LayerWriter::create(layer_context_.disk, layer_context_.dir + "/" + layer_name(file_),
                                                file_.range, compression_));
   }

@@ -30,6 +30,8 @@ class LayerOutput {
   ~LayerOutput();
   // Limits the uncompressed bytes written per second. Null means no limit.
   void set_rate_limiter(RateLimiter* rate_limiter) { rate_limiter_ = rate_limiter; }
+  // Declares that the caller adds only keys that are owned at this shard count (LayerDesc::filtered_count).
+  void set_filtered_count(uint32_t shard_count) { filtered_count_ = shard_count; }
 
   // Starts a LayoutEntry for the keys and LSNs in `covers`. For a delta, the entry's key range is later narrowed to the
   // keys that were added, and an empty entry is omitted. When the entry reaches `split_weight` uncompressed bytes, a
@@ -61,6 +63,7 @@ class LayerOutput {
   const std::atomic<bool>& canceled_;
 
   RateLimiter* rate_limiter_ = nullptr;
+  uint32_t filtered_count_ = 1;
   uint64_t unthrottled_weight_ = 0;
   std::unique_ptr<LayerWriter> writer_;
   LayerDesc file_;  // the file that writer_ is writing

@@ -76,8 +76,11 @@ struct LayerDesc {
   uint64_t file_size = 0;
   // A random id from new_layer_id(). If it is 0, the name has no id.
   uint64_t id = 0;
-  uint64_t weight = 0;  // size of its versions in bytes, before compression
+  uint64_t weight = 0;          // size of its versions in bytes, before compression
+  uint32_t filtered_count = 1;  // The file has only the keys that a shard owns at this shard count.
 
+  // Returns true if the file may have foreign keys (ownership.h) at this shard count.
+  bool is_unfiltered(uint32_t shard_count) const { return filtered_count < shard_count; }
   // Returns a number that identifies the layer within its timeline.
   uint64_t identity() const { return id != 0 ? id : range.lsns.start().bytes(); }
   friend bool operator==(const LayerDesc&, const LayerDesc&) = default;

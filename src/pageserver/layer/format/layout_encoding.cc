@@ -2,20 +2,26 @@
 
 #include <fmt/format.h>
 
+#include "common/pg/block_ownership.h"
+
 namespace helium::layer {
 namespace {
 
 constexpr uint32_t kNoLayer = UINT32_MAX;
 
-void put_range(ByteWriter& out, const LayerRange& range) {
-  out.u32(static_cast<uint16_t>(range.kind));
+void put_range(ByteWriter& out, const LayerRange& range, uint32_t filtered_count = 1) {
+  out.u16(static_cast<uint16_t>(range.kind));
+  out.u16(static_cast<uint16_t>(filtered_count - 1));
   put_key_range(out, range.keys);
   out.lsn(range.lsns.start());
   out.lsn(range.lsns.end());
 }
 
-Result<LayerRange> get_range(ByteReader& in) {
-  const uint32_t kind = in.u32();
+Result<LayerRange> get_range(ByteReader& in, uint32_t* filtered_count = nullptr) {
+  const uint32_t kind = in.u16(), count = in.u16() + 1u;
+  if (filtered_count != nullptr ? !pg::is_valid_shard_count(count) : count != 1)
+    return corrupt_index("invalid shard count of a layer");
+  if (filtered_count != nullptr) *filtered_count = count;
   const KeyRange keys = get_key_range(in);
   const Lsn start = in.lsn(), end = in.lsn();
   const bool is_known_kind =
@@ -79,7 +85,7 @@ void LayerTable::put_entries(ByteWriter& out, std::span<const LayoutEntry> entri
 
 void LayerTable::put_layers(ByteWriter& out) const {
   for (const LayerDesc& layer : layers_) {
-    put_range(out, layer.range);
+    put_range(out, layer.range, layer.filtered_count);
     out.u64(layer.file_size);
     out.u64(layer.id);
     out.u64(layer.weight);
@@ -89,7 +95,7 @@ void LayerTable::put_layers(ByteWriter& out) const {
 Status LayerTable::get_layers(ByteReader& in, uint32_t count) {
   for (; count > 0; --count) {
     LayerDesc& layer = layers_.emplace_back();
-    HELIUM_ASSIGN(layer.range, get_range(in));
+    HELIUM_ASSIGN(layer.range, get_range(in, &layer.filtered_count));
     layer.file_size = in.u64();
     layer.id = in.u64();
     layer.weight = in.u64();

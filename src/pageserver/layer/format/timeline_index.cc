@@ -28,6 +28,7 @@ enum class Section : uint32_t {
   kArchive = 7 | kOptionalSection,
   kStandbyLeases = 8 | kOptionalSection,
   kEdits = 9,
+  kOwnership = 10,
 };
 
 // The content of Section::kEdits.
@@ -81,6 +82,12 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, LayerTable& layer
     put_times({lease});
   }
   if (!index.standby_leases.empty()) close(Section::kStandbyLeases);
+  if (index.ownership != pg::BlockOwnership{}) {
+    content.u32(index.ownership.number);
+    content.u32(index.ownership.striping.count);
+    content.u32(index.ownership.striping.stripe_blocks);
+    close(Section::kOwnership);
+  }
   if (edits.files.empty()) return;
   content.blob(edits.recent);
   for (const EditFile& file : edits.files) {
@@ -125,6 +132,7 @@ Status get_section(uint32_t tag, ByteReader in, const LayerTable& layers, Timeli
         index.standby_leases[name] = {in.lsn(), static_cast<UnixSeconds>(in.u64())};
       }
       break;
+    case Section::kOwnership: index.ownership = {in.u32(), {in.u32(), in.u32()}}; break;
     case Section::kEdits:
       edits.recent = in.blob();
       while (in.remaining() > 0) edits.files.push_back({in.u64(), in.u64(), in.u32()});
@@ -158,6 +166,18 @@ Status load_partitions(const EditList& edits, const ReadEditFiles& read_files, L
       is_consistent &= *layers.try_emplace(entry.layer->identity(), &*entry.layer).first->second == *entry.layer;
   });
   if (!is_consistent) return corrupt_index("two edits describe a layer differently");
+  return {};
+}
+
+Status check_index_ownership(const TimelineIndex& index) {
+  const auto& [number, striping] = index.ownership;
+  if (!pg::is_valid_shard_count(striping.count) || number >= striping.count || striping.stripe_blocks == 0)
+    return corrupt_index("invalid ownership section");
+  uint32_t filtered_count = 1;
+  index.layout.for_each_entry([&](const LayoutEntry& entry) {
+    if (entry.layer) filtered_count = std::max(filtered_count, entry.layer->filtered_count);
+  });
+  if (filtered_count > striping.count) return corrupt_index("a layer lacks blocks that the shard owns");
   return {};
 }
 
@@ -286,6 +306,7 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes, const ReadEditFiles&
       !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {
     return corrupt_index("invalid retention section");
   }
+  HELIUM_TRY(check_index_ownership(index));
   return index;
 }
 

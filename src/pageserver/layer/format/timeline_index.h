@@ -17,7 +17,7 @@
 //       80     4  metadata_size
 //       84     4  layer_count
 //       88     …  metadata, the caller's opaque bytes
-//        …     …  layers: range (kind u16, zero u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64),
+//        …     …  layers: range (kind u16, filter u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64),
 //                 file_size u64, id u64, weight u64
 //        …     …  sections: tag u32, size u32, content. A section with an unknown tag is skipped
 //                 if the tag has kOptionalSection set. Otherwise the index is too new.
@@ -36,6 +36,7 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/pg/block_ownership.h"
 #include "pageserver/layer/format/layout.h"
 #include "pageserver/layer/compaction/retention.h"
 
@@ -84,6 +85,8 @@ struct TimelineIndex {
   // For each standby by name, the LSN from which it needs history, and until when. The store only persists these
   // leases. Its caller must keep the GC cutoff at or before each LSN.
   std::map<std::string, LsnAndTime> standby_leases{};
+  // The blocks for which the layers are complete. TimelineStore::ownership() may be narrower.
+  pg::BlockOwnership ownership{};
 
   // Returns the LSN at which the timeline's own layers start. After a promotion to a root timeline, that is before
   // start_lsn.
@@ -110,7 +113,8 @@ struct TimelineIndex {
             {},
             {},
             {},
-            standby_leases};
+            standby_leases,
+            ownership};
   }
   friend bool operator==(const TimelineIndex&, const TimelineIndex&) = default;
 };

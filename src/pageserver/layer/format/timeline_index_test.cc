@@ -56,8 +56,30 @@ TEST(TimelineIndex, TheGoldenIndexWithAStandbyLeaseIsRead) {
   EXPECT_EQ(decode_timeline_index(*golden), example_with_standby());
 }
 
+TimelineIndex example_of_shard() {
+  TimelineIndex index = example_with_standby();
+  index.ownership = {5, {8, 128}};
+  index.layout.level0[0].layer->filtered_count = 2;
+  return index;
+}
+
+TEST(TimelineIndex, TheGoldenIndexOfAShardIsRead) {
+  const Result<Bytes> golden = real_disk()->read_all(source_path("tests/compat/index_v2_shard"));
+  ASSERT_TRUE(is_ok(golden));
+  EXPECT_EQ(decode_timeline_index(*golden), example_of_shard());
+  EXPECT_EQ(example_of_shard().emptied({}).ownership, example_of_shard().ownership);
+}
+
+TEST(TimelineIndex, AnOwnershipThatIsMalformedOrWiderThanALayerIsRefused) {
+  for (const pg::BlockOwnership& ownership : {pg::BlockOwnership{}, {4, {4, 1}}, {0, {3, 1}}, {0, {4, 0}}}) {
+    TimelineIndex index = example_of_shard();
+    index.ownership = ownership;
+    EXPECT_FALSE(decode_timeline_index(encode_timeline_index(index)));
+  }
+}
+
 TEST(TimelineIndex, RoundTripEveryTruncationAndEveryFlippedBit) {
-  for (const TimelineIndex& index : {example(), promoted_example(), example_with_standby()}) {
+  for (const TimelineIndex& index : {example(), promoted_example(), example_of_shard()}) {
     Bytes bytes = encode_timeline_index(index);
     ASSERT_TRUE(is_ok(decode_timeline_index(bytes)));
     EXPECT_EQ(*decode_timeline_index(bytes), index);

@@ -54,8 +54,16 @@ Status RemoteTimeline::repair(const std::string& key) {
 
 Result<NextStep> RemoteTimeline::upload_step() {
   if (!uploader_.has_work()) return NextStep::kWhenWoken;
+  // After a split, jobs rewrite even the layers of an archived timeline. The new ones should not stay on the disk.
+  std::vector<std::weak_ptr<const LayerFile>> rewritten;
+  if (const std::shared_ptr<const LayerMap> map = state_.map(); map->index.is_archived()) {
+    for (const auto& [identity, file] : map->files)
+      if (!file->bytes().is_uploaded()) rewritten.push_back(file);
+  }
   if (Status status = upload(); !status && status.error().code != ErrorCode::kFenced)
     return fail(std::move(status).error());
+  for (const auto& each : rewritten)
+    if (const auto file = each.lock()) file->bytes().evict();
   return uploader_.has_work() ? NextStep::kLater : NextStep::kWhenWoken;
 }
 
