@@ -87,13 +87,14 @@ Status Ingest::store_position() {
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   HELIUM_TRY(pg::decode_record(view.bytes, pg_version_, decoded_));
   const pg::DecodedRecord& record = decoded_;
+  ownership_ = store_->ownership();
   // A new branch may not know its previous record or its counters (see timeline.cc). It then accepts a shutdown
   // checkpoint as its first record without checking the link to the previous record. Every compute begins by writing
-  // such a checkpoint, which contains all counters.
-  const bool is_first_checkpoint = !state_.last_record_start.is_valid() &&
-                                   record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
-                                   record.op() == redo::kXlogCheckpointShutdown;
-  if (record.prev_lsn != state_.last_record_start && !is_first_checkpoint)
+  // such a checkpoint, which contains all counters. Only shard 0 needs exact counters, so the others accept any record.
+  const bool may_be_first = !state_.last_record_start.is_valid() &&
+                            (!is_shard_zero() || (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
+                                                  record.op() == redo::kXlogCheckpointShutdown));
+  if (record.prev_lsn != state_.last_record_start && !may_be_first)
     return fail(ErrorCode::kCorrupt,
                 fmt::format("the WAL record at {} links to a previous record at {}, but the last ingested record "
                             "starts at {}",
@@ -110,6 +111,8 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   if (!applied) {
     std::tie(commit_lsn_, commit_time_, source_batch_) = last_commit;
     roll_back();
+    // The record may have read a page that the shard has just given up.
+    if (ownership_ != store_->ownership()) return ingest(view, store_position);
     return fail(std::move(applied).error().context(
         fmt::format("ingest {} at {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_),
                     view.start_lsn, view.end_lsn)));
@@ -189,9 +192,11 @@ Status Ingest::apply(const RecordContext& context, bool store_position) {
     HELIUM_TRY(put_slru_effects(context));
     HELIUM_TRY(counters_.apply(context.record, control_.track_commit_timestamp()));
     store_position |= put_checkpoint(context);
+    note_commit(context);
   }
   rel_sizes_.flush(writer_);
   if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
+  writer_.drop_foreign(ownership_);
   // A reader loads each record of a page as a whole. PostgreSQL's long records are shortened or divided by now.
   const auto is_long = [](const layer::Put& put) {
     return put.key.is_block() && put.bytes.size() > pg::kLongRecordBytes;

@@ -14,6 +14,9 @@
 //   rel_sizes.h         relation sizes, extension, gaps
 // docs/internals/ingest.md lists the effect of each record type.
 //
+// A shard ingests every record and keeps all relation sizes, but writes and reads only its own keys
+// (layer/ownership.h).
+//
 // A record is applied atomically. If ingest() fails, nothing of the record was written and the state is unchanged.
 // Ingest does not detect a well-formed record that cannot be replayed. Reads of that record's pages fail later, and
 // other pages are unaffected.
@@ -102,6 +105,7 @@ class Ingest {
 
   Status apply(const RecordContext& context, bool store_position);
   Status put_hot_images(const pg::DecodedRecord& record, Lsn lsn);
+  bool is_shard_zero() const { return ownership_.number == 0; }
   void roll_back();
   // Fails if the current record has changed more files than StepLimits allows.
   Status check_changed_files() const;
@@ -155,11 +159,13 @@ class Ingest {
   Status on_xact(const RecordContext& context);
   // Stores the checkpoint if it changed. Returns true if this record needs a WalPosition.
   bool put_checkpoint(const RecordContext& context);
+  void note_commit(const RecordContext& context);
   void put_position(const RecordContext& context);
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const PageReader& reader_;
   const int pg_version_;
+  pg::BlockOwnership ownership_;  // The ownership of the store when the current record began.
   IngestState state_;
   pg::ControlFile control_;
   // If the current record changes the control file, this is its previous content, which roll_back() restores on

@@ -24,10 +24,10 @@ Status Ingest::on_logical_message(const RecordContext& context) {
     // messages have no database and are not transactional.
     const bool by_sql = record.dbnode != 0 || record.transactional;
     const auto verdict = by_sql ? pg::AuxiliaryDecodeStatus::kForged : decode(record.payload, auxiliary_key_, message);
-    if (verdict != pg::AuxiliaryDecodeStatus::kValid) rejected_message_ = verdict;
+    if (verdict != pg::AuxiliaryDecodeStatus::kValid && is_shard_zero()) rejected_message_ = verdict;
     return verdict == pg::AuxiliaryDecodeStatus::kValid;
   };
-  if (record.prefix == pg::kAuxiliaryPrefix) {
+  if (record.prefix == pg::kAuxiliaryPrefix && is_shard_zero()) {
     if (pg::AuxiliaryMessage message; decode_and_verify(pg::decode_auxiliary_message, message))
       return put_auxiliary(context, message);
   } else if (record.prefix == pg::kPageMessagePrefix) {

@@ -23,6 +23,7 @@ bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
 void Ingest::prefetch(ByteView wal, Lsn at, size_t records) {
   prefetch_hashes_.clear();
   pg::peek_block_refs(wal, at, records, [this](const pg::RelTag& rel, uint32_t blkno) {
+    if (!ownership_.owns(rel, blkno)) return;
     const uint64_t hash = Key::rel_block(rel, blkno).hash();
     if (prefetch_hashes_.empty() || prefetch_hashes_.back() != hash) prefetch_hashes_.push_back(hash);
   });
@@ -43,6 +44,7 @@ Status Ingest::put_block(const RecordContext& context, const pg::BlockRef& ref) 
   // A block beyond the end of the fork must start from zeros, even if the store still has versions of it from before a
   // truncation or drop (rule 17 in docs/internals/invariants.md). `is_new` therefore sets will_init below.
   HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_include(ref.rel, ref.blkno, writer_));
+  if (!ownership_.owns(ref.rel, ref.blkno)) return {};
   const Key key = Key::rel_block(ref.rel, ref.blkno);
   if (is_plain_image(context.record, ref)) {
     // Store each page separately, because the record may hold 32 pages and a reader needs only one.
@@ -66,6 +68,7 @@ Status Ingest::put_block(const RecordContext& context, const pg::BlockRef& ref) 
 }
 
 Status Ingest::put_vm_effects(const RecordContext& context) {
+  if (!is_shard_zero()) return {};
   Status status;
   redo::for_each_vm_effect(context.record, pg_version_, [&](const redo::VmPage& page) {
     if (!status) return;

@@ -71,20 +71,24 @@ bool Ingest::put_checkpoint(const RecordContext& context) {
     writer_.put_data(Key::checkpoint(), pg::encode_checkpoint(checkpoint, pg_version_));
     stored_checkpoint_ = checkpoint;
   }
+  // Only shard 0 chooses branch points and looks up times.
+  if (!is_shard_zero()) return false;
   return other_fields_changed || redo::is_xact_end(context.record) || is_prepare(context.record) ||
          is_checkpoint(context.record);
 }
 
+void Ingest::note_commit(const RecordContext& context) {
+  if (!is_commit(context.record)) return;
+  commit_lsn_ = context.view.end_lsn;
+  commit_time_ = redo::xact_end_time(context.record).value_or(commit_time_);
+  if (source_batch_.next_xid != 0 && source_batch_.next_xid == context.record.xid) {
+    source_batch_ = source_batch_.committed(commit_lsn_, from_pg_time(commit_time_) + kClockSkewMax);
+    writer_.put_data(Key::source_times(), encode(source_batch_));
+  }
+}
+
 void Ingest::put_position(const RecordContext& context) {
   const pg::Checkpoint& checkpoint = counters_.checkpoint();
-  if (is_commit(context.record)) {
-    commit_lsn_ = context.view.end_lsn;
-    commit_time_ = redo::xact_end_time(context.record).value_or(commit_time_);
-    if (source_batch_.next_xid != 0 && source_batch_.next_xid == context.record.xid) {
-      source_batch_ = source_batch_.committed(commit_lsn_, from_pg_time(commit_time_) + kClockSkewMax);
-      writer_.put_data(Key::source_times(), encode(source_batch_));
-    }
-  }
   writer_.put_data(Key::wal_position(),
                    encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid, checkpoint.next_multi,
                                       checkpoint.next_multi_offset, commit_time_, commit_lsn_, to_pg_time(clock_())}));

@@ -21,7 +21,7 @@ constexpr uint16_t kDoNotReplicate = UINT16_MAX;
 }  // namespace
 
 Status Ingest::advance_origin(const RecordContext& context, uint16_t origin_id, Lsn remote_lsn, bool allow_backward) {
-  if (origin_id == kNoOrigin || origin_id == kDoNotReplicate) return {};
+  if (origin_id == kNoOrigin || origin_id == kDoNotReplicate || !is_shard_zero()) return {};
   auto existing = origins_.find(origin_id);
   if (existing == origins_.end()) {
     std::optional<Lsn> progress;

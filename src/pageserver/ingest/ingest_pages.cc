@@ -42,6 +42,7 @@ Result<bool> Ingest::is_unwritten_block(const pg::RelTag& rel, uint32_t blkno) {
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(rel));
   if (!size || (size->copied_from && blkno < size->copied_from->nblocks)) return false;
   if (blkno >= size->nblocks) return true;
+  if (!ownership_.owns(rel, blkno)) return false;  // The size is not affected, so only the owner needs to know.
   const auto page = reader_.reconstruct_page(Key::rel_block(rel, blkno), state_.last_record_lsn);
   if (!page && page.error().code != ErrorCode::kRedo) return fail(page.error());
   return page && pg::page_lsn(*page) <= kBuildLsn;
@@ -53,10 +54,12 @@ Status Ingest::truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblo
   const uint32_t nblocks = pg::fsm_nblocks_for(main_nblocks);
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(map));
   if (!size || size->nblocks < nblocks) return {};
-  const Key last = Key::rel_block(map, nblocks - 1);
-  HELIUM_ASSIGN(Bytes page, reader_.reconstruct_page(last, state_.last_record_lsn));
-  pg::clamp_fsm_page(page, nblocks - 1, main_nblocks);
-  writer_.put_image(last, std::move(page));
+  if (is_shard_zero()) {
+    const Key last = Key::rel_block(map, nblocks - 1);
+    HELIUM_ASSIGN(Bytes page, reader_.reconstruct_page(last, state_.last_record_lsn));
+    pg::clamp_fsm_page(page, nblocks - 1, main_nblocks);
+    writer_.put_image(last, std::move(page));
+  }
   return rel_sizes_.truncate(map, nblocks);
 }
 

@@ -19,6 +19,7 @@ constexpr size_t kNewSlruPagesMax = 4096;
 }  // namespace
 
 Status Ingest::put_slru_effects(const RecordContext& context) {
+  if (!is_shard_zero()) return {};
   redo::SlruParts parts;
   if (context.view.bytes.size() > kWholeSlruRecordBytesMax) {
     HELIUM_ASSIGN(parts, redo::SlruParts::of(context.record, pg_version_));
@@ -44,6 +45,7 @@ Status Ingest::put_slru_effects(const RecordContext& context) {
 }
 
 Status Ingest::truncate_slru(const RecordContext& context, pg::SlruKind kind) {
+  if (!is_shard_zero()) return {};
   HELIUM_ASSIGN(const redo::SlruTruncate truncate, redo::parse_slru_truncate(context.record, pg_version_));
   HELIUM_ASSIGN(const auto segments, reader_.list_slru(kind, context.view.end_lsn));
   for (const PageReader::SlruSegmentSize& fork : segments)
@@ -61,6 +63,7 @@ Status Ingest::on_commit_ts(const RecordContext& context) {
 }
 
 Status Ingest::on_multixact(const RecordContext& context) {
+  if (!is_shard_zero()) return {};
   if (context.record.op() != redo::kMultixactTruncateId) return {};
   HELIUM_ASSIGN(const redo::MultixactTruncate truncate, redo::parse_multixact_truncate(context.record, pg_version_));
   for (const pg::SlruKind kind : {pg::SlruKind::kMultixactMembers, pg::SlruKind::kMultixactOffsets}) {
@@ -75,6 +78,7 @@ Status Ingest::on_multixact(const RecordContext& context) {
 // Turning track_commit_timestamp on creates the page of the next xid. No other record creates that page.
 Status Ingest::start_commit_ts() {
   counters_.start_commit_ts();
+  if (!is_shard_zero()) return {};
   const uint32_t page = static_cast<uint32_t>(counters_.checkpoint().next_full_xid) / kCommitTsPerPage;
   const pg::SlruSegment segment{pg::SlruKind::kCommitTs, page / pg::kSlruSegPages};
   HELIUM_ASSIGN(const bool is_new, slru_sizes_.extend_to_include(segment, page % pg::kSlruSegPages, writer_));
@@ -85,6 +89,7 @@ Status Ingest::start_commit_ts() {
 // Turning track_commit_timestamp off deletes all commit timestamp segments.
 Status Ingest::stop_commit_ts() {
   counters_.stop_commit_ts();
+  if (!is_shard_zero()) return {};
   HELIUM_ASSIGN(const auto segments, reader_.list_slru(pg::SlruKind::kCommitTs, Lsn::max()));
   for (const PageReader::SlruSegmentSize& fork : segments) slru_sizes_.drop(fork.segment, writer_);
   return {};

@@ -37,6 +37,10 @@ class RecordWriter {
   void put_image(const layer::Key& key, Bytes page) { put_owned(key, layer::ValueKind::kImage, std::move(page)); }
   void put_data(const layer::Key& key, Bytes data) { put_owned(key, layer::ValueKind::kData, std::move(data)); }
 
+  void drop_foreign(const pg::BlockOwnership& ownership) {
+    if (ownership.striping.count > 1)
+      std::erase_if(puts_, [&](const layer::Put& put) { return !layer::owns_key(ownership, put.key); });
+  }
   Status write(layer::TimelineStore& store, Lsn lsn) const {
     if (puts_.empty()) return {};
     return store.writer().write(lsn, puts_);

@@ -58,14 +58,15 @@ Result<bool> ForkCopier::add_changed_blocks(const pg::RelTag& fork, const Copied
                                             std::set<uint32_t>& changed) const {
   const uint32_t inherited = std::min(nblocks, from.nblocks);
   if (nblocks - inherited > images_left_) return false;
-  for (uint32_t blkno = inherited; blkno < nblocks; ++blkno) changed.insert(blkno);
+  for (uint32_t blkno = inherited; blkno < nblocks; ++blkno)
+    if (ownership_.owns(fork, blkno)) changed.insert(blkno);
   // When a database is moved back to a tablespace that it used before, its keys still have versions from that earlier
   // time. Such blocks count toward the limit on visited keys, but not as changed.
   size_t visited = 0;
   const auto fits = [&] { return changed.size() <= images_left_ && visited <= kImagesMax; };
   const auto visit = [&](const layer::Key& key, const layer::Version& version) {
     ++visited;
-    if (version.lsn > from.copied_lsn) changed.insert(key.blkno());
+    if (version.lsn > from.copied_lsn && ownership_.owns(fork, key.blkno())) changed.insert(key.blkno());
     return fits();
   };
   HELIUM_TRY(reader_.store().reader().scan_latest(layer::KeyRange::rel_blocks(fork, 0, inherited), at, visit));

@@ -7,6 +7,8 @@
 //
 // Shortening only saves time and space: the reader follows a chain of any length. A fork keeps its plain link if it has
 // changed too much or cannot be read, so nothing here fails a record. Not thread safe.
+//
+// A shard looks only at its own blocks, so its links may differ from those of other shards.
 
 #pragma once
 
@@ -46,6 +48,7 @@ class ForkCopier {
                                   std::set<uint32_t>& changed) const;
 
   const PageReader& reader_;
+  const pg::BlockOwnership ownership_ = reader_.store().ownership();
   const Lsn source_lsn_;
   RecordWriter& out_;
   // The value of CopiedFrom::copies for this copy: 1 for a copy of an original, 2 for a copy of a copy, and so on.

@@ -56,6 +56,7 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
   }
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm || !redo::redo_is_native(record.rmgr)) continue;
+    if (!reader.store().ownership().owns(ref.rel, ref.blkno)) continue;
     const std::string type = pg::record_type_name(record.rmgr, record.info, reader.pg_version());
     const bool has_check_image = ref.image && !ref.image->apply;
     const Result<std::string> compared = has_check_image ? compare(reader, record, ref, record_end_lsn) : "";

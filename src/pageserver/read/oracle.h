@@ -9,6 +9,8 @@
 // image's, because up to PostgreSQL 15.18 a bit may be cleared in memory before its record is written. Bits that CREATE
 // DATABASE copied outside of WAL are ignored (common/redo/copied_maps.h).
 //
+// A shard checks and counts only its own blocks.
+//
 // Thread safe, but records must be checked one at a time.
 
 #pragma once

@@ -14,12 +14,23 @@ constexpr uint32_t kHeapPagesPerMapPage = (pg::kBlockSize - pg::kPageHeaderSize)
 
 }  // namespace
 
+PageCheck::MapSource PageCheck::maps_of(const PageReader& shard_zero, Lsn at) {
+  return [&shard_zero, at](const pg::RelTag& map, uint32_t blkno) -> Result<layer::SharedBytes> {
+    auto page = shard_zero.get_rel_page(map, blkno, at);
+    // A damaged map page is reported when the map fork itself is checked.
+    const bool is_damaged = !page && !is_retryable(page.error()) && page.error().code != ErrorCode::kLsnTooOld;
+    return is_damaged ? layer::SharedBytes() : page;
+  };
+}
+
 Status PageCheck::run(PageFindings& findings) {
   findings_ = &findings;
   HELIUM_ASSIGN(const auto forks, reader_.list_all_rels(at_));
-  HELIUM_ASSIGN(const auto segments, reader_.list_slru(at_));
+  HELIUM_ASSIGN(const auto segments,
+                reader_.has_slrus() ? reader_.list_slru(at_) : std::vector<PageReader::SlruSegmentSize>());
   for (const PageReader::RelFork& fork : forks)
-    if (fork.rel.forknum != pg::Fork::kFsm) total_ += fork.size.nblocks;
+    if (fork.rel.forknum != pg::Fork::kFsm)
+      total_ += layer::count_owned_blocks(ownership_, layer::KeyRange::rel_blocks(fork.rel, 0, fork.size.nblocks));
   for (const PageReader::SlruSegmentSize& segment : segments) total_ += segment.npages;
   for (const PageReader::RelFork& fork : forks) HELIUM_TRY(check_fork(fork));
   for (const PageReader::SlruSegmentSize& segment : segments) HELIUM_TRY(check_segment(segment));
@@ -28,12 +39,14 @@ Status PageCheck::run(PageFindings& findings) {
 
 Status PageCheck::check_fork(const PageReader::RelFork& fork) {
   if (fork.rel.forknum == pg::Fork::kFsm) return {};
-  ++findings_->forks;
+  if (ownership_.number == 0) ++findings_->forks;  // The findings of all shards are added up.
   for (uint32_t blkno = 0; blkno < fork.size.nblocks; ++blkno) {
+    if (!ownership_.owns(fork.rel, blkno)) continue;
     HELIUM_TRY(report_progress());
     const auto page = reader_.read_page_uncached(layer::Key::rel_block(fork.rel, blkno), at_);
     if (!page && is_retryable(page.error())) return fail(page.error());
-    const std::string problem = page ? find_page_problem(fork.rel, blkno, page->view()) : page.error().full_text();
+    HELIUM_ASSIGN(const bool marked, is_marked_all_visible(fork.rel, blkno));
+    const std::string problem = page ? find_page_problem(page->view(), marked) : page.error().full_text();
     ++findings_->pages[static_cast<size_t>(fork.rel.forknum)];
     if (!problem.empty()) add_difference(fmt::format("{} blk {}", fork.rel, blkno), problem);
   }
@@ -52,8 +65,7 @@ Status PageCheck::check_segment(const PageReader::SlruSegmentSize& segment) {
   return {};
 }
 
-std::string PageCheck::find_page_problem(const pg::RelTag& rel, uint32_t blkno, ByteView page) {
-  const bool marked = rel.forknum == pg::Fork::kMain && is_marked_all_visible(rel, blkno);
+std::string PageCheck::find_page_problem(ByteView page, bool marked) {
   if (pg::page_is_new(page)) {
     if (!pg::page_all_zero(page)) return "the page has an empty header but is not all zeros";
     ++findings_->zero_pages;
@@ -67,7 +79,8 @@ std::string PageCheck::find_page_problem(const pg::RelTag& rel, uint32_t blkno, 
   return "";
 }
 
-bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
+Result<bool> PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
+  if (rel.forknum != pg::Fork::kMain) return false;
   const pg::RelTag map{rel.spcnode, rel.dbnode, rel.relnode, pg::Fork::kVm};
   const uint32_t map_blkno = blkno / kHeapPagesPerMapPage;
   if (!is_map_cached_ || map_rel_ != map || map_blkno_ != map_blkno) {
@@ -75,9 +88,10 @@ bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
     map_rel_ = map;
     map_blkno_ = map_blkno;
     map_page_ = {};
-    // An unreadable map page is reported when the map fork itself is checked.
-    if (const auto size = reader_.rel_size(map, at_); size && *size && map_blkno < (*size)->nblocks)
-      if (auto page = reader_.get_rel_page(map, **size, map_blkno, at_)) map_page_ = std::move(*page);
+    HELIUM_ASSIGN(const auto size, reader_.rel_size(map, at_));
+    if (size && map_blkno < size->nblocks) {
+      HELIUM_ASSIGN(map_page_, maps_(map, map_blkno));
+    }
   }
   if (map_page_.empty()) return false;
   const uint32_t bit = blkno % kHeapPagesPerMapPage;

@@ -45,22 +45,29 @@ class PageCheck {
   // Called periodically with the number of checked pages and the total. Returning false cancels the check.
   using Progress = std::function<bool(uint64_t done, uint64_t all)>;
 
-  PageCheck(const PageReader& reader, Lsn at, Progress progress)
-      : reader_(reader), at_(at), progress_(std::move(progress)) {}
+  // Returns a page of a visibility map at the LSN of the check, or no bytes if the page is damaged.
+  using MapSource = std::function<Result<layer::SharedBytes>(const pg::RelTag& map, uint32_t blkno)>;
+  static MapSource maps_of(const PageReader& shard_zero, Lsn at);
+
+  // A shard checks only its own pages. Unless it is shard 0, it needs `maps`.
+  PageCheck(const PageReader& reader, Lsn at, Progress progress, MapSource maps = {})
+      : reader_(reader), at_(at), progress_(std::move(progress)), maps_(maps ? std::move(maps) : maps_of(reader, at)) {}
 
   Status run(PageFindings& findings);
 
  private:
   Status check_fork(const PageReader::RelFork& fork);
   Status check_segment(const PageReader::SlruSegmentSize& segment);
-  std::string find_page_problem(const pg::RelTag& rel, uint32_t blkno, ByteView page);
-  bool is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno);
+  std::string find_page_problem(ByteView page, bool marked);
+  Result<bool> is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno);
   Status report_progress();
   void add_difference(std::string location, std::string detail);
 
   const PageReader& reader_;
   const Lsn at_;
   const Progress progress_;
+  const MapSource maps_;
+  const pg::BlockOwnership ownership_ = reader_.store().ownership();
   PageFindings* findings_ = nullptr;
   uint64_t done_ = 0;
   uint64_t total_ = 0;

@@ -8,7 +8,7 @@ using layer::KeyRange;
 
 Result<layer::LiveBlocks> PageInterpreter::live_blocks(const KeyRange& sizes, Lsn at) const {
   layer::LiveBlocks live;
-  if (sizes.overlaps(KeyRange::all_of(layer::KeyKind::kSlruSize))) {
+  if (reader_.has_slrus() && sizes.overlaps(KeyRange::all_of(layer::KeyKind::kSlruSize))) {
     HELIUM_ASSIGN(const auto segments, reader_.list_slru(at));
     for (const PageReader::SlruSegmentSize& each : segments)
       live.add({Key::slru_block(each.segment, 0), Key::slru_block(each.segment, each.npages)});

@@ -64,6 +64,7 @@ Result<std::optional<RelSizeValue>> PageReader::rel_size(const pg::RelTag& rel, 
 }
 
 Result<std::optional<uint32_t>> PageReader::slru_size(const pg::SlruSegment& segment, Lsn at) const {
+  HELIUM_TRY(check_owned(Key::slru_size(segment)));
   HELIUM_ASSIGN(const auto version, store_->reader().get_latest(Key::slru_size(segment), at));
   if (!version || version->kind == ValueKind::kTombstone) return std::nullopt;
   HELIUM_ASSIGN(const SlruSizeValue value, decode_slru_size(version->bytes));
@@ -120,6 +121,7 @@ Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, const RelSi
 
 Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
                                   const ReadOptions& options, const PageConsumer& consume) const {
+  for (const uint32_t blkno : blknos) HELIUM_TRY(check_owned(Key::rel_block(rel, blkno)));
   std::vector<HistoryFloor> floors(blknos.size());
   for (size_t i = 0; i < blknos.size() && size.copied_from; ++i)
     floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], options);
@@ -142,6 +144,8 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
     } else {
       page = reconstruct(histories[next++], floors[i], options);
     }
+    // If the ownership has narrowed meanwhile, a job may have removed some of the block's versions.
+    HELIUM_TRY(check_owned(Key::rel_block(rel, blknos[i])));
     if (!page)
       page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], options.at)));
     if (!page && is_retryable(page.error())) return fail(std::move(page).error());
@@ -370,6 +374,7 @@ Status PageReader::for_each_rel(Lsn at, const std::function<void(const RelFork&)
 }
 
 Result<std::vector<PageReader::SlruSegmentSize>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
+  HELIUM_TRY(check_owned(KeyRange::slru_sizes(kind).start));
   std::vector<SlruSegmentSize> segments;
   Status decoded;
   HELIUM_TRY(store_->reader().scan_latest(KeyRange::slru_sizes(kind), at, [&](const Key& key, const Version& version) {

@@ -10,6 +10,9 @@
 // kNotFound means that the fork, segment or block does not exist. kCorrupt means a damaged layer, or a history without
 // a base version.
 //
+// A shard refuses the blocks of other shards with kUnavailable, because it has outdated versions of them or none. That
+// also holds if it gives a block up during the read. Only shard 0 has SLRU segments and their sizes.
+//
 // Thread safe. A list with more than StepLimits::files() entries fails with kInvalid. Reconstructed pages go into the
 // store's version cache.
 
@@ -86,6 +89,7 @@ class PageReader {
   Result<pg::ControlFile> control_file(Lsn at) const;
 
   const layer::TimelineStore& store() const { return *store_; }
+  bool has_slrus() const { return store_->ownership().number == 0; }
   const StepLimits& limits() const { return limits_; }
   int pg_version() const { return pg_version_; }
 
@@ -105,6 +109,7 @@ class PageReader {
     bool is_copy = false;                              // True if `base` reads the source of a copied fork.
   };
 
+  Status check_owned(const layer::Key& key) const { return layer::check_owned(store_->ownership(), key); }
   Result<layer::SharedBytes> read_page(const layer::Key& key, const ReadOptions& options) const;
   Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const ReadOptions& options) const;
   Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,

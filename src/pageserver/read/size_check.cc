@@ -87,6 +87,7 @@ Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg:
   }
   for (const auto& [rel, last] : forks) HELIUM_TRY(check_fork(reader, rel, last, before, end, findings));
 
+  if (!reader.has_slrus()) return findings;
   std::map<pg::SlruSegment, uint32_t> segments;
   HELIUM_TRY(redo::for_each_slru_effect(record, reader.pg_version(), [&](const redo::SlruEffect& effect) {
     // Skip pg_commit_ts, because which of its pages exist depends on when track_commit_timestamp was on.

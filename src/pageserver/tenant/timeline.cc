@@ -519,11 +519,15 @@ Status Timeline::freeze_locked() {
   metadata.state = std::move(state);
   const Lsn upto = metadata.state->last_record_lsn;
   last_freeze_ = Clock::now();
-  return store_->writer().freeze(upto, encode(metadata));
+  HELIUM_TRY(store_->writer().freeze(upto, encode(metadata)));
+  frozen_lsn_ = upto;
+  return {};
 }
 
+uint64_t Timeline::unfrozen_wal_bytes() const { return last_record_lsn() - frozen_lsn_; }
+
 bool Timeline::freeze_is_due_locked(Clock::time_point now) {
-  const uint64_t open = store_->writer().open_bytes();
+  const uint64_t open = std::max(store_->writer().open_bytes(), unfrozen_wal_bytes());
   const bool flush_pending = is_flush_pending();
   if (open == 0) last_freeze_ = now;
   return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->writer().should_freeze() || flush_pending ||
@@ -544,7 +548,7 @@ Status Timeline::freeze_if_due(Clock::time_point now) {
 }
 
 bool Timeline::is_flush_pending() {
-  if (flush_requested_ && store_->writer().memory_bytes() == 0) flush_requested_ = false;
+  if (flush_requested_ && store_->writer().memory_bytes() == 0 && unfrozen_wal_bytes() == 0) flush_requested_ = false;
   return flush_requested_;
 }
 

@@ -45,7 +45,7 @@ namespace helium::pageserver {
 class Metrics;
 
 struct TimelineOptions {
-  uint64_t checkpoint_distance_bytes = 64 << 20;              // The open layer is frozen when it reaches this size.
+  uint64_t checkpoint_distance_bytes = 64 << 20;              // The open layer is frozen at this size, or its WAL's.
   std::chrono::milliseconds checkpoint_timeout{10 * 60'000};  // The open layer is also frozen at this age.
   bool check_redo = false;
   std::shared_ptr<Metrics> metrics;
@@ -237,7 +237,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Freezes the open layer. The caller must have checked that StoreWriter::freeze_would_wait() is false. It cannot
   // become true in between, because only the holder of ingest_mutex_ freezes.
   Status freeze_locked() REQUIRES(ingest_mutex_);
-  bool is_flush_pending();
+  bool is_flush_pending() REQUIRES(ingest_mutex_);
+  // Returns the bytes of WAL since the last freeze. The open layer may still be empty, if they concern other shards.
+  uint64_t unfrozen_wal_bytes() const REQUIRES(ingest_mutex_);
   // Returns history_ without progress_mutex_. That is safe, because writers hold both locks.
   const TermHistory& history_during_ingest() const REQUIRES(ingest_mutex_) NO_THREAD_SAFETY_ANALYSIS {
     return history_;
@@ -270,6 +272,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // ingest_mutex_, so either lock is enough for reading. See history_during_ingest().
   TermHistory history_ GUARDED_BY(progress_mutex_);
   Clock::time_point last_freeze_ GUARDED_BY(ingest_mutex_) = Clock::now();
+  Lsn frozen_lsn_ GUARDED_BY(ingest_mutex_) = last_record_lsn();
 
   mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
 
