@@ -74,7 +74,7 @@ int print_error(const Error& error) {
 
 // Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
 Result<int> run_fsck(const Arguments& arguments) {
-  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
+  HELIUM_ASSIGN(const ShardId tenant, parse_shard_id(arguments.fsck_tenant));
   HELIUM_ASSIGN(const auto store, open_read_only_store(arguments.object_store));
   auto last_printed = Clock::now();
   const auto progress = [&](const layer::FsckReport& partial_report) {
@@ -131,6 +131,7 @@ Status set_storage_options(const Arguments& arguments, Marker::Options marker, T
   options.timeline.limits = StepLimits::for_budget(options.memory_bytes);
   HELIUM_ASSIGN(const uint64_t job_bytes, size_or(arguments.job_budget, machine.job_bytes_per_second()));
   if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
+  options.disk_reserve_bytes = arguments.disk_reserve_bytes;
   if (arguments.disk_reserve_bytes > 0)
     options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
   if (!arguments.disk_budget.empty()) {
@@ -156,6 +157,7 @@ Result<int> run(Arguments arguments) {
   HELIUM_ASSIGN(const HostPort listen_pg, parse_host_port(arguments.listen_pg));
   HELIUM_ASSIGN(const HostPort listen_http, parse_host_port(arguments.listen_http));
   TenantsOptions options;
+  options.address = to_string(listen_http);
   if (!arguments.object_store.text.empty()) options.owner = owner_name(arguments);
   const Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
   for (std::string* path : {&arguments.data_dir, &arguments.pg_distrib_dir, &arguments.pg_records_dir}) {

@@ -22,8 +22,8 @@ bool permits(const Claims& claims, Action action, const std::optional<TenantTime
   const auto is = [&](auto... allowed) { return ((action == allowed) || ...); };
   const bool is_own = timeline == claims.timeline;
   switch (claims.role) {
-    case Role::kControl: return is(kManage, kReadTimelineStatus, kLease, kReadPages, kStreamWal);
-    case Role::kPageserver: return is(kStreamWal, kFeedWal, kSubscribe);
+    case Role::kControl: return is(kManage, kReadTimelineStatus, kLease, kReadPages, kStreamWal, kCallShard);
+    case Role::kPageserver: return is(kStreamWal, kFeedWal, kSubscribe, kCallShard);
     case Role::kSafekeeper: return is(kReadTimelineStatus, kStreamWal, kFeedWal, kReadTail, kPublish, kSubscribe);
     case Role::kBroker: return false;
     case Role::kCompute: return is_own && is(kReadPages, kStreamWal, kReadTail, kWriteWal);

@@ -53,6 +53,7 @@ enum class Action {
   kSubscribe,
   kCallAsNode,  // Make the requests with which a node reports its state and gets its orders.
   kOperate,     // Make a node run a command, start an endpoint, or serve a forwarded request.
+  kCallShard,   // Make the requests that the shards of a tenant send to each other.
 };
 
 // Returns whether `claims` allow `action`. `timeline` is the timeline that the action applies to, if any.

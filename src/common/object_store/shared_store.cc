@@ -139,7 +139,7 @@ StorageGrants grants_for_store(StoreLocation& location) {
     // These are the first components of all keys (docs/formats/object_store.md).
     grants.shared_dirs.push_back(
         {location.text,
-         {".uploads", "audit", "charts", "claims", "control", "markers", "templates", "tenants", "wal"}});
+         {".uploads", "audit", "charts", "claims", "control", "markers", "shards", "templates", "tenants", "wal"}});
     return grants;
   }
   if (!location.s3.keys_file.empty()) {

@@ -124,7 +124,8 @@ class TimelineStore {
   // ancestors' layers that the branch reads. All layers of that index are durable. Even if the call fails, the store
   // may have been stopped.
   // Errors: kUnavailable if an ancestor is not flushed up to the branch point.
-  Result<TimelineIndex> stop_and_build_root_index();
+  // `promised_lsns` stay retained like branch points.
+  Result<TimelineIndex> stop_and_build_root_index(std::span<const Lsn> promised_lsns = {});
   // Writes the index with `change` applied. The change must affect neither the layers nor the retention.
   Status update_index(const std::function<void(TimelineIndex&)>& change) { return state_->publish(change); }
 

@@ -109,7 +109,7 @@ std::vector<LsnAndTime> merged_samples(const std::vector<AncestorView>& lineage,
 
 }  // namespace
 
-Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
+Result<TimelineIndex> TimelineStore::stop_and_build_root_index(std::span<const Lsn> promised_lsns) {
   CHECK(ancestor_ != nullptr);
   std::vector<AncestorView> lineage;  // the branch itself (added once it is stopped), then its ancestors
   Lsn upto_lsn = start_lsn_;
@@ -142,6 +142,8 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   root.inherited_lsn = lineage.back().map->index.first_lsn();
   root.leases = merged_leases(lineage);
   root.retention = merged_retention(lineage);
+  for (const Lsn lsn : promised_lsns)
+    if (lsn < root.retention.cutoff_lsn) root.retention.points.push_back({lsn});
   if (root.retention.cutoff_lsn.is_valid())
     HELIUM_TRY(history_.add_copy_sources(root.retention, root, *compactor_.interpreter()));
   root.samples = merged_samples(lineage, root.retention.cutoff_lsn);

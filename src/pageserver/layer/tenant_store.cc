@@ -281,6 +281,11 @@ std::map<TimelineId, std::optional<TimelineId>> TenantStore::pending_removals() 
   return removals_;
 }
 
+bool TenantStore::is_deleted(const TimelineId& id) const {
+  const MutexLock lock(mutex_);
+  return tombstones_.contains(id);
+}
+
 bool TenantStore::has_removals() const {
   const MutexLock lock(mutex_);
   return !removals_.empty();

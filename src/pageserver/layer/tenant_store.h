@@ -40,6 +40,12 @@ struct TakeoverEvents {
   std::function<void(const std::vector<TimelineId>&)> on_ready = {};
 };
 
+// What shard 0 has decided in a promotion. It depends on the retained history, of which another shard may have more.
+struct PromotionChoices {
+  std::set<TimelineId> siblings{};  // Only these become branches of the promoted timeline.
+  std::vector<Lsn> retained_lsns{};
+};
+
 class TenantStore {
  public:
   static constexpr std::string_view kWarmDir = "warm";
@@ -88,6 +94,14 @@ class TenantStore {
                                                 const std::function<Status(TimelineStore&)>& fill = {},
                                                 const ShouldRetry& should_retry = {},
                                                 const LayerTemplate* base = nullptr);
+  // Copies a timeline's layers from another shard within the object store, and returns an index for them. After
+  // `deadline` it returns kUnavailable, and the next call continues.
+  Result<TimelineIndex> copy_layers(const ShardId& source, const TimelineId& id, const pg::BlockOwnership& ownership,
+                                    std::chrono::steady_clock::time_point deadline);
+  // Adds a timeline whose layers are in the object store. Unlike create(), it does not wait for the upload of the
+  // index, and may be repeated after an error.
+  Result<std::shared_ptr<TimelineStore>> add(TimelineIndex index);
+  bool is_deleted(const TimelineId& id) const;  // true once the object store has the timeline's tombstone
   // Stops the timeline's store and makes the deletion durable on the local disk. May be repeated.
   // Errors: kNotFound, and kExists if the timeline has branches.
   Status remove(const TimelineId& id);
@@ -100,9 +114,11 @@ class TenantStore {
   // call fails. `on_replaced` is called immediately afterwards, because the old stores no longer flush.
   // May be repeated. Precondition: the ancestors are flushed.
   using OnReplaced = std::function<void()>;
-  Status promote(const TimelineId& id, const OnReplaced& on_replaced);
+  using Choices = std::optional<PromotionChoices>;
+  Status promote(const TimelineId& id, const OnReplaced& on_replaced, const Choices& choices = {});
   // Completes interrupted promotions, including those of earlier runs.
-  Status finish_promotions(const OnReplaced& on_replaced);
+  Status finish_promotions(const OnReplaced& on_replaced, const Choices& choices = {});
+  std::optional<TimelineId> first_unfinished_promotion() const;
   // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If
   // `timeline_id` is given, it fails only if that timeline is the promoted branch or its former ancestor, which must
   // not be deleted.
@@ -126,17 +142,18 @@ class TenantStore {
   std::map<TimelineId, std::optional<TimelineId>> pending_removals() const;  // returns a copy of removals_
   Status upload_ancestors(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
-  // The next four functions are defined in tenant_store_promote.cc.
-  std::optional<TimelineId> first_unfinished_promotion() const;
+  // The next three functions are defined in tenant_store_promote.cc.
+
   Status upload_affected_timelines(const Member& branch);
-  Status finish_promotion(Member root, const OnReplaced& on_replaced);
+  Status finish_promotion(Member root, const OnReplaced& on_replaced, const Choices& choices);
   Status reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced);
-  // The next six functions are defined in tenant_store_attach.cc.
+  // The next seven functions are defined in tenant_store_attach.cc.
   Status claim(AttachMode mode, std::optional<uint64_t> assignment);
   Status record_handover_period(bool with_earlier_owner);
   Status download_newer_indexes(const Listing& listing, const WarmCopy* warm);
   Status upload_after_takeover(const Listing& listing, const TakeoverEvents& events);
   Status for_each_concurrently(size_t count, const std::function<Status(size_t)>& work) const;
+  Status make_names_durable(const TimelineId& id, const RemoteObjects& remote_objects) const;
   Status put_local_index(const TimelineIndex& index);
 
   const std::filesystem::path dir_;

@@ -26,10 +26,13 @@ struct NewerIndex {
   bool is_in_warm_copy = false;
 };
 
+}  // namespace
+
 // After an interrupted upload, a directory-backed object store may list a name that is not durable. Requesting the size
 // of one object makes all names in that directory durable. A listed layer may be missing, because a timeline that was
 // not reopened may have removed it since the listing.
-Status make_names_durable(RemoteTenant& remote, const TimelineId& id, const RemoteObjects& remote_objects) {
+Status TenantStore::make_names_durable(const TimelineId& id, const RemoteObjects& remote_objects) const {
+  RemoteTenant& remote = *options_.remote;
   for (const auto& [name, size] : remote_objects.layers) {
     const Result<uint64_t> object_size = remote.store()->size(remote.layer_prefix(id) + name);
     if (object_size) break;
@@ -37,8 +40,6 @@ Status make_names_durable(RemoteTenant& remote, const TimelineId& id, const Remo
   }
   return {};
 }
-
-}  // namespace
 
 Status TenantStore::check_attached() const {
   if (!options_.remote) return {};
@@ -64,8 +65,7 @@ Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment, 
     const Member& member = all[i];
     if (!member.store) return {};
     const RemoteObjects& remote_objects = listing.at(member.id);
-    if (remote_objects.newest() != member.loaded_version)
-      HELIUM_TRY(make_names_durable(remote, member.id, remote_objects));
+    if (remote_objects.newest() != member.loaded_version) HELIUM_TRY(make_names_durable(member.id, remote_objects));
     if (warm) adopted_bytes += member.store->remote().adopt_layers(*warm, remote_objects);
     member.store->remote().begin_uploads(remote_objects, remove_not_before_);
     return {};
@@ -165,7 +165,7 @@ Status TenantStore::claim(AttachMode mode, std::optional<uint64_t> assignment) {
                 "Check that the object store is mounted and is the right one. If it is meant to be new, run "
                 "'helium tenant attach' to upload the data on the pageserver's disk.");
   }
-  return remote.claim({generation + 1, owner_, assignment.value_or(newest.assignment)});
+  return remote.claim({generation + 1, owner_, assignment.value_or(newest.assignment), remote.address()});
 }
 
 // Replaces each local index for which the object store has a newer one. The comparison uses the version that the local

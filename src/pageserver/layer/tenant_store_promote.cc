@@ -66,8 +66,8 @@ std::vector<TimelineId> subtrees_of(std::set<TimelineId> roots, const std::vecto
 
 }  // namespace
 
-Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced) {
-  HELIUM_TRY(finish_promotions(on_replaced));
+Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced, const Choices& choices) {
+  HELIUM_TRY(finish_promotions(on_replaced, choices));
   const std::optional<Member> member = find(id);
   if (!member) return fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
   HELIUM_TRY(check_no_broken_timeline(members()));
@@ -75,12 +75,13 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
   HELIUM_TRY(check_gc_allowed());
   HELIUM_TRY(upload_affected_timelines(*member));
 
-  const Result<TimelineIndex> root = member->store->stop_and_build_root_index();
+  const Result<TimelineIndex> root =
+      member->store->stop_and_build_root_index(choices.value_or(PromotionChoices()).retained_lsns);
   const Status written = root ? put_local_index(*root) : fail(root.error());
   // Reopen the stopped branch and its descendants even after an error. The reopened store then removes the files that
   // were linked from the ancestors and that its index does not list.
   HELIUM_TRY(reopen_subtrees({id}, on_replaced));
-  return written ? finish_promotions(on_replaced) : written;
+  return written ? finish_promotions(on_replaced, choices) : written;
 }
 
 // Uploads all timelines that the promotion affects. The branch's index in the object store then comes from this
@@ -119,21 +120,22 @@ std::optional<TimelineId> TenantStore::first_unfinished_promotion() const {
   return promotions_.empty() ? std::nullopt : std::optional(*promotions_.begin());
 }
 
-Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
+Status TenantStore::finish_promotions(const OnReplaced& on_replaced, const Choices& choices) {
   HELIUM_TRY(check_attached());
   while (const std::optional<TimelineId> id = first_unfinished_promotion()) {
     HELIUM_TRY(check_no_broken_timeline(members()));
-    HELIUM_TRY(finish_promotion(*find(*id), on_replaced));
+    HELIUM_TRY(finish_promotion(*find(*id), on_replaced, choices));
   }
   return {};
 }
 
-Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
+Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced, const Choices& choices) {
   const TimelineId former_id = std::exchange(root.former_ancestor, {});
   HELIUM_TRY(options_.disk->sync_dir(dir_of(root.id)));  // its index may not have been synced yet
   HELIUM_TRY(root.store->remote().upload());
   std::set<TimelineId> moved;
   for (const TimelineId& id : siblings_to_reparent(*root.store->index(), former_id, members())) {
+    if (choices && !choices->siblings.contains(id)) continue;
     const Member sibling = *find(id);
     HELIUM_TRY(sibling.store->update_index([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
     HELIUM_TRY(sibling.store->remote().upload());

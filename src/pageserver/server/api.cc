@@ -29,7 +29,9 @@ json to_api_json(const TimelineEntry& entry) {
   info["last_record_lsn"] = to_string(timeline.last_record_lsn());
   info["readable_lsn"] = to_string(timeline.readable_lsn());
   info["disk_consistent_lsn"] = to_string(timeline.disk_consistent_lsn());
-  info["remote_consistent_lsn"] = to_string(timeline.store()->remote().uploaded_lsn());
+  info["remote_consistent_lsn"] = to_string(std::min(
+      timeline.store()->remote().uploaded_lsn(),
+      timeline.shard_id().number == 0 && timeline.shard_count() > 1 ? timeline.other_shards_lsn() : Lsn::max()));
   info["oldest_lsn"] = to_string(timeline.oldest_lsn());
   info["known_commit_lsn"] = to_string(timeline.known_commit_lsn());
   // Read the term history after last_record_lsn, so that the history covers all WAL up to the reported LSN.
@@ -47,7 +49,7 @@ json to_api_json(const TimelineEntry& entry) {
 }
 
 json to_api_json(const Tenant& tenant) {
-  json info = {{"id", to_string(tenant.id())}, {"state", "Active"}, {"generation", tenant.generation()}};
+  json info = {{"id", to_string(tenant.shard_id())}, {"state", "Active"}, {"generation", tenant.generation()}};
   if (const Status active = tenant.check_active(); !active) {
     info["state"] = tenant.is_broken() ? "Broken" : active.error().code == ErrorCode::kFenced ? "Stale" : "Attaching";
     info["reason"] = tenant.is_broken() ? tenant.broken_reason() : active.error().full_text();
@@ -66,7 +68,7 @@ Result<json> create_tenant(Tenants& tenants, const http::Request& request) {
 }
 
 Result<json> list_timelines(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const ShardId tenant, parse_path_shard(request));
   HELIUM_ASSIGN(const auto entries, tenants.list_timelines(tenant));
   json list = json::array();
   for (const TimelineEntry& entry : entries) list.push_back(to_api_json(entry));
@@ -140,30 +142,35 @@ Result<json> show_postgres(Tenants& tenants, const http::Request& request) {
 }
 
 Result<json> show_timeline(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  HELIUM_ASSIGN(const auto entry, tenants.find_entry(id));
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
+  HELIUM_ASSIGN(const auto entry, tenants.find_entry(shard, id));
   return to_api_json(entry);
 }
 
 Result<json> checkpoint(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  HELIUM_ASSIGN(const auto timeline, tenants.find(id));
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
+  HELIUM_ASSIGN(const auto timeline, tenants.find(shard, id));
   HELIUM_TRY(timeline->checkpoint());
+  HELIUM_TRY(forward_to_other_shards(tenants, request));
   return json{{"disk_consistent_lsn", to_string(timeline->disk_consistent_lsn())}};
 }
 
 Result<json> catch_up(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
   HELIUM_ASSIGN(const json body, parse_body(request));
   HELIUM_ASSIGN(const std::string text, string_field(body, "upto_lsn"));
   HELIUM_ASSIGN(const Lsn upto, parse_lsn(text));
   HELIUM_ASSIGN(const auto safekeepers, parse_safekeepers(body.value("safekeepers", json())));
-  for (const HostPort& safekeeper : safekeepers) tenants.hint_source(id, safekeeper, upto);
+  for (const HostPort& safekeeper : safekeepers) tenants.hint_source(shard, id, safekeeper, upto);
   return show_timeline(tenants, request);
 }
 
 Result<json> rebuild(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
   std::vector<HostPort> safekeepers;
   if (!request.body.empty()) {
     HELIUM_ASSIGN(const json body, parse_body(request));
@@ -173,7 +180,7 @@ Result<json> rebuild(Tenants& tenants, const http::Request& request) {
       HELIUM_ASSIGN(safekeepers, parse_safekeepers(value));
     }
   }
-  HELIUM_ASSIGN(const auto ids, tenants.rebuild(id, std::move(safekeepers)));
+  HELIUM_ASSIGN(const auto ids, tenants.rebuild(shard, id, std::move(safekeepers)));
   json timelines = json::array();
   for (const TimelineId& timeline : ids) timelines.push_back(to_string(timeline));
   return json{{"timelines", timelines}};
@@ -313,16 +320,22 @@ Result<json> cancel_verification(Verifications& verifications, const http::Reque
 
 void add_routes(http::Server& server, Tenants& tenants, Verifications& verifications, uint64_t pageserver_id) {
   server.set_status([&tenants, pageserver_id] {
-    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.count()}}.dump();
+    const TenantsOptions& options = tenants.options();
+    const uint64_t free_bytes = options.store.disk->free_bytes(options.data_dir);
+    return json{{"id", pageserver_id},
+                {"status", "running"},
+                {"tenants", tenants.count()},
+                {"available_bytes", free_bytes - std::min(free_bytes, options.disk_reserve_bytes)}}
+        .dump();
   });
   server.route("GET", "/v1/tenant", [&tenants](const http::Request&) {
     json list = json::array();
-    std::set<TenantId> unloaded = tenants.unloaded_tenants();  // It is read first, so that no tenant is missed.
+    std::set<ShardId> unloaded = tenants.unloaded_tenants();  // It is read first, so that no tenant is missed.
     for (const auto& tenant : tenants.tenants()) {
       list.push_back(to_api_json(*tenant));
-      unloaded.erase(tenant->id());
+      unloaded.erase(tenant->shard_id());
     }
-    for (const TenantId& id : unloaded) list.push_back({{"id", to_string(id)}, {"state", "Unloaded"}});
+    for (const ShardId& id : unloaded) list.push_back({{"id", to_string(id)}, {"state", "Unloaded"}});
     return json_response(200, list);
   });
   server.route("POST", "/v1/tenant", [&tenants](const http::Request& request) {
@@ -333,20 +346,27 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
   server.route("POST", "/v1/tenant/:tenant_id/timeline", [&tenants](const http::Request& request) {
     return json_response(create_timeline(tenants, request), 201);
   });
-  server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
-               [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); });
-  server.route("PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
-               [&tenants](const http::Request& request) { return json_response(checkpoint(tenants, request)); });
+  server.route(
+      "GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
+      [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); },
+      auth::Action::kCallShard);
+  server.route(
+      "PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
+      [&tenants](const http::Request& request) { return json_response(checkpoint(tenants, request)); },
+      auth::Action::kCallShard);
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/oracle",
                [&tenants](const http::Request& request) { return json_response(show_redo_check(tenants, request)); });
-  server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
-               [&tenants](const http::Request& request) { return json_response(rebuild(tenants, request), 202); });
+  server.route(
+      "POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
+      [&tenants](const http::Request& request) { return json_response(rebuild(tenants, request), 202); },
+      auth::Action::kCallShard);
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up",
                [&tenants](const http::Request& request) { return json_response(catch_up(tenants, request), 202); });
   server.route("GET", "/v1/postgres/:pg_version",
                [&tenants](const http::Request& request) { return json_response(show_postgres(tenants, request)); });
   add_engine_routes(server, tenants);
   add_change_routes(server, tenants);
+  add_shard_routes(server, tenants);
   add_secondary_routes(server, tenants);
   constexpr const char* kVerifyPath = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
   server.route("POST", kVerifyPath, [&verifications](const http::Request& request) {

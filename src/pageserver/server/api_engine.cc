@@ -13,25 +13,27 @@
 namespace helium::pageserver {
 namespace {
 
-Result<std::shared_ptr<Tenant>> find_request_tenant(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
-  return tenants.tenant(id);
+// Adds the sizes of the other shards to those in `own`. The work is done only if it is done on all shards.
+Result<json> add_other_shards(Tenants& tenants, const http::Request& request, json own,
+                              Timeout timeout = std::chrono::hours(6)) {
+  HELIUM_ASSIGN(const std::vector<json> others, forward_to_other_shards(tenants, request, timeout));
+  for (const json& other : others) {
+    for (const char* key : {"physical_bytes", "history_bytes", "resident_bytes"})
+      if (own.contains(key)) own[key] = own[key].get<uint64_t>() + other.value(key, uint64_t{0});
+    if (!other.value("done", true)) own["done"] = false;
+  }
+  return own;
 }
 
-Result<std::shared_ptr<Timeline>> find_request_timeline(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  return tenants.find(id);
-}
-
-template <Status (Tenants::*kOperation)(const TenantId&)>
+template <Status (Tenants::*kOperation)(const ShardId&)>
 Result<json> run_tenants_operation(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const ShardId id, parse_path_shard(request));
   HELIUM_TRY((tenants.*kOperation)(id));
   return json::object();
 }
 
 Result<json> attach_tenant(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const ShardId id, parse_path_shard(request));
   HELIUM_ASSIGN(const json body, request.body.empty() ? json::object() : parse_body(request));
   std::optional<uint64_t> assignment;
   if (body.contains("assignment")) {
@@ -42,7 +44,7 @@ Result<json> attach_tenant(Tenants& tenants, const http::Request& request) {
 }
 
 Result<json> show_claim(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const ShardId id, parse_path_shard(request));
   HELIUM_ASSIGN(const layer::Claim claim, tenants.read_newest_claim(id));
   return json{{"generation", claim.generation},
               {"assignment", claim.assignment},
@@ -196,27 +198,38 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
   if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
   const Lsn oldest = timeline->oldest_lsn(), end = timeline->readable_lsn();
   uint64_t blocks = 0;
-  HELIUM_TRY(
-      timeline->reader().for_each_rel(end, [&](const PageReader::RelFork& fork) { blocks += fork.size.nblocks; }));
+  if (timeline->shard_id().number == 0)
+    HELIUM_TRY(
+        timeline->reader().for_each_rel(end, [&](const PageReader::RelFork& fork) { blocks += fork.size.nblocks; }));
   const layer::StoreStats stats = timeline->store()->stats();
-  return json{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
-              {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
-              {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest},
-              {"is_archived", timeline->is_archived()}};
+  const json own{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
+                 {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
+                 {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest},
+                 {"is_archived", timeline->is_archived()}};
+  return add_other_shards(tenants, request, own, std::chrono::seconds(5));
 }
 
 // Reports what each timeline stores and has written. Unlike the size route, it reads no layer.
 Result<json> show_usage(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const ShardId id, parse_path_shard(request));
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id));
   HELIUM_TRY(tenant->check_active());
   json timelines = json::object();
+  uint32_t shard_count = 1;
   for (const TimelineEntry& entry : tenant->timelines()) {
     if (!entry.timeline) continue;
+    shard_count = std::max(shard_count, entry.timeline->shard_count());
     timelines[to_string(entry.id.timeline)] = {
         {"physical_bytes", entry.timeline->store()->stats().layer_file_bytes},
         {"written_bytes", entry.timeline->last_record_lsn() - entry.timeline->start_lsn()}};
   }
+  HELIUM_ASSIGN(const std::vector<json> others,
+                tenant->call_other_shards(shard_count, {"GET", "/usage", nullptr, std::chrono::seconds(4)}));
+  for (const json& other : others)
+    for (const auto& [timeline, usage] : other.at("timelines").items())
+      if (timelines.contains(timeline))
+        timelines[timeline]["physical_bytes"] =
+            timelines[timeline].value("physical_bytes", uint64_t{0}) + usage.value("physical_bytes", uint64_t{0});
   return json{{"timelines", timelines}};
 }
 
@@ -264,7 +277,12 @@ Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
   HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   HELIUM_TRY(timeline->store()->history().clamp_future_samples());
+  // The cutoff waits for the uploads of the other shards, and theirs for the upload of shard 0.
+  HELIUM_TRY(tenant->call_other_shards(timeline->shard_count(), {"PUT", "/upload", nullptr, std::chrono::minutes(2)}));
+  (void)tenant->update_other_shards(Tenant::Urgency::kAlways);
   HELIUM_TRY(tenant->expire_history(tenants.options().store.clock(), timeline->id().timeline));
+  if (timeline->shard_count() > 1) HELIUM_TRY(timeline->store()->remote().upload());
+  (void)tenant->update_other_shards(Tenant::Urgency::kIfHealthy);
   return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
 }
 
@@ -286,15 +304,17 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
     HELIUM_ASSIGN(more, timeline->store()->compactor().run_job(compaction_request));
   }
   if (!more) HELIUM_TRY(timeline->store()->remote().upload());
-  return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
+  return add_other_shards(tenants, request,
+                          {{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}});
 }
 
 Result<json> repair_object(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(shard));
   HELIUM_ASSIGN(const json body, parse_body(request));
   HELIUM_ASSIGN(const std::string key, string_field(body, "key"));
-  HELIUM_TRY(tenant->repair_object(id.timeline, key));
+  HELIUM_TRY(tenant->repair_object(id, key));
   return json::object();
 }
 
@@ -321,7 +341,7 @@ Result<json> move_layers(Tenants& tenants, const http::Request& request) {
     return fail(ErrorCode::kInvalid, "cannot move layers without an object store: the pageserver's disk has the "
                                      "only copy");
   HELIUM_TRY(kOperation(*timeline));
-  return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
+  return add_other_shards(tenants, request, {{"resident_bytes", timeline->store()->stats().resident_bytes}});
 }
 
 }  // namespace
@@ -334,13 +354,14 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
         method, std::string("/v1/tenant/:tenant_id") + path,
         [&tenants, handle](const http::Request& request) { return json_response(handle(tenants, request)); }, action);
   };
+  constexpr auth::Action kCallShard = auth::Action::kCallShard;
   route("DELETE", "", run_tenants_operation<&Tenants::delete_tenant>);
   route("POST", "/attach", attach_tenant);
   route("GET", "/claim", show_claim);
-  route("GET", "/usage", show_usage);
+  route("GET", "/usage", show_usage, kCallShard);
   route("POST", "/detach", run_tenants_operation<&Tenants::detach_tenant>);
   route("POST", "/forget", run_tenants_operation<&Tenants::forget_tenant>);
-  route("PUT", "/upload", run_tenant_operation<&Tenant::upload>);
+  route("PUT", "/upload", run_tenant_operation<&Tenant::upload>, kCallShard);
   route("GET", "/upload", run_tenant_operation<&Tenant::check_all_in_store>);
   route("GET", "/config", tenant_config<false>);
   route("PUT", "/config", tenant_config<true>);
@@ -348,15 +369,15 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
   route("GET", "/timeline/:timeline_id/write_history", show_write_history);
   route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
-  route("GET", "/timeline/:timeline_id/size", timeline_size);
+  route("GET", "/timeline/:timeline_id/size", timeline_size, kCallShard);
   route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
   route("POST", "/timeline/:timeline_id/ingest_stored_wal", ingest_from_store);
   route("POST", "/timeline/:timeline_id/repair", repair_object);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
-  route("PUT", "/timeline/:timeline_id/compact", compact);
-  route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);
-  route("PUT", "/timeline/:timeline_id/archive", move_layers<archive>);
-  route("PUT", "/timeline/:timeline_id/unarchive", move_layers<unarchive>);
+  route("PUT", "/timeline/:timeline_id/compact", compact, kCallShard);
+  route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>, kCallShard);
+  route("PUT", "/timeline/:timeline_id/archive", move_layers<archive>, kCallShard);
+  route("PUT", "/timeline/:timeline_id/unarchive", move_layers<unarchive>, kCallShard);
   route("PUT", "/timeline/:timeline_id/promote", promote);
 }
 

@@ -37,8 +37,18 @@ inline Result<TenantTimelineId> parse_path_ids(const http::Request& request) {
   return id;
 }
 
-void add_engine_routes(http::Server& server, Tenants& tenants);     // Defined in api_engine.cc.
-void add_change_routes(http::Server& server, Tenants& tenants);     // Defined in api_changes.cc.
+// The following functions are for the routes that every shard serves. Those that use parse_path_ids() are only for
+// shard 0.
+Result<ShardId> parse_path_shard(const http::Request& request);
+Result<std::shared_ptr<Tenant>> find_request_tenant(Tenants& tenants, const http::Request& request);
+Result<std::shared_ptr<Timeline>> find_request_timeline(Tenants& tenants, const http::Request& request);
+// On shard 0, sends the same request to the other shards that store its timeline, and returns their responses.
+Result<std::vector<json>> forward_to_other_shards(Tenants& tenants, const http::Request& request,
+                                                  Timeout timeout = std::chrono::hours(6));
+
+void add_shard_routes(http::Server& server, Tenants& tenants);   // Defined in api_shards.cc, like the functions above.
+void add_engine_routes(http::Server& server, Tenants& tenants);  // Defined in api_engine.cc.
+void add_change_routes(http::Server& server, Tenants& tenants);  // Defined in api_changes.cc.
 void add_secondary_routes(http::Server& server, Tenants& tenants);  // Defined in api_secondary.cc.
 
 }  // namespace helium::pageserver

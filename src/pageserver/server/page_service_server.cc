@@ -401,7 +401,8 @@ void PageServiceServer::dispatch_to_pool(const std::shared_ptr<Connection>& conn
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->request.message))
     if (const auto source = parse_host_port(bootstrap->wal_source);
         source && auth::is_safekeeper_address(bootstrap->wal_source))
-      tenants_.hint_source(connection->hello.timeline, *source, bootstrap->lsn);
+      tenants_.hint_source(connection->timeline->shard_id(), connection->hello.timeline.timeline, *source,
+                           bootstrap->lsn);
   const auto wait_start = Clock::now();
   connection->timeline->when_readable(
       needed_lsn(job->request.message), wait_start + kWalWaitTimeout, [this, job, wait_start](Status wait) {
@@ -450,7 +451,7 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
     return handle_list_slru(timeline, *slru, lsn_of(*slru));
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message)) {
     if (connection.hello.primary) {
-      if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_primary_may_start());
+      if (const auto tenant = tenants_.tenant(timeline.shard_id())) HELIUM_TRY((*tenant)->check_primary_may_start());
       HELIUM_TRY(timeline.check_primary_start(bootstrap->lsn));
     }
     if (connection.hello.shard_number == 0) return handle_bootstrap(timeline, *bootstrap);
@@ -480,7 +481,7 @@ std::optional<Bytes> PageServiceServer::build_response(const Connection& connect
   // The tenant's new owner may have removed the layer, which is not corruption. In that case stop the tenant, so that
   // the client moves to the new owner.
   if (tier == layer::ReadTier::kObjectStore && (frame ? has_failed_pages : !is_retryable(frame.error())))
-    if (const auto tenant = tenants_.tenant(connection.hello.timeline.tenant)) (*tenant)->stop_if_lost();
+    if (const auto tenant = tenants_.tenant(connection.timeline->shard_id())) (*tenant)->stop_if_lost();
   // Check again that this client may be served. During the read, a newer primary may have taken over and its changes
   // may be in the result, or layers may have been removed.
   if (Status allowed = connection.check_may_serve(); !allowed) frame = fail(std::move(allowed).error());

@@ -86,6 +86,8 @@ Status BackupImport::fill(layer::TimelineStore& store, ImageProgress& progress) 
 
 Status BackupImport::run(Tenants& tenants, const TenantTimelineId& id, ImageProgress& progress) {
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  // The check at the end reads all blocks, and the cutoff must not wait for other shards.
+  const std::shared_ptr<void> withheld = tenant->withhold_from_shards(id.timeline);
   const auto imported =
       tenant->import_timeline({.id = id.timeline,
                                .progress = &progress,
@@ -103,7 +105,7 @@ Status BackupImport::run(Tenants& tenants, const TenantTimelineId& id, ImageProg
   const BackupPages pages = std::move(pages_);
   for (const std::string& each : start_.safekeepers) {
     HELIUM_ASSIGN(const HostPort safekeeper, parse_host_port(each));
-    tenants.hint_source(id, safekeeper, end_lsn);
+    tenant->hint_source(id.timeline, safekeeper, end_lsn);
   }
   auto advanced_at = std::chrono::steady_clock::now();
   for (Lsn ingested; ingested < end_lsn; std::this_thread::sleep_for(std::chrono::milliseconds(20))) {

@@ -24,7 +24,7 @@ constexpr size_t kBackgroundAttaches = 8;
 // uploaded an index of its own.
 Status confirm_unreported_uploads(const Tenant& tenant) {
   for (const TimelineEntry& entry : tenant.timelines()) {
-    if (!entry.timeline) continue;
+    if (!entry.timeline || tenant.shard_id().number != 0) continue;
     layer::TimelineStore& store = *entry.timeline->store();
     const bool is_inherited = !store.remote().remote_consistent_lsn().is_valid() &&
                               store.remote().uploaded_lsn() == store.disk_consistent_lsn();
@@ -84,8 +84,8 @@ void Maintenance::maintain_timelines() {
   std::vector<LayerMemory> memory;
   std::map<TenantId, uint64_t> by_tenant;
   uint64_t sum = 0;
-  for (const TenantTimelineId& id : tenants_.options().timeline.maintenance_set->take()) {
-    const Result<TimelineEntry> entry = tenants_.find_entry(id);
+  for (const auto& [id, timeline_id] : tenants_.options().timeline.maintenance_set->take()) {
+    const Result<TimelineEntry> entry = tenants_.find_entry(id, timeline_id);
     if (!entry || !entry->timeline) continue;
     maintain_timeline(*entry, now);
     const uint64_t bytes = entry->timeline->store()->writer().memory_bytes();
@@ -101,14 +101,14 @@ void Maintenance::maintain_timelines() {
   layer::Arena::release_spare_pages(std::max(tenants_.options().memory_bytes, sum) - sum);
 }
 
-std::set<TenantId> Maintenance::tenants_to_visit(Clock::time_point now, bool is_gc_round) {
-  for (const TenantId& id : tenants_.take_used()) used_at_[id] = now;
-  std::set<TenantId> ids;
+std::set<ShardId> Maintenance::tenants_to_visit(Clock::time_point now, bool is_gc_round) {
+  for (const ShardId& id : tenants_.take_used()) used_at_[id] = now;
+  std::set<ShardId> ids;
   for (const auto& [id, time] : used_at_) ids.insert(id);
   // A tenant stays until a round of garbage collection has seen the effects of its last use.
   if (is_gc_round)
     std::erase_if(used_at_, [&](const auto& each) { return now - each.second >= tenants_.options().gc_period; });
-  for (const TenantId& id : tenants_.next_in_rotation(is_gc_round ? gc_rotation_ : rotation_, kIdleTenantsPerRound))
+  for (const ShardId& id : tenants_.next_in_rotation(is_gc_round ? gc_rotation_ : rotation_, kIdleTenantsPerRound))
     ids.insert(id);
   return ids;
 }
@@ -140,7 +140,7 @@ void Maintenance::maintain_tenants() {
     release_free_heap_memory();
     layer::Arena::release_spare_pages();
   }
-  log_if_changed(TenantId(), std::exchange(has_begun_, true) ? tenants_.discover() : discover_and_attach());
+  log_if_changed(ShardId(), std::exchange(has_begun_, true) ? tenants_.discover() : discover_and_attach());
   {
     const MutexLock lock(mutex_);
     std::erase_if(gc_visits_, [&](const auto& each) {
@@ -150,7 +150,7 @@ void Maintenance::maintain_tenants() {
       return status.has_value();
     });
   }
-  for (const TenantId& id : tenants_to_visit(now, history_now.has_value()))
+  for (const ShardId& id : tenants_to_visit(now, history_now.has_value()))
     if (const std::shared_ptr<Tenant> tenant = tenants_.find_loaded(id)) visit(tenant, history_now);
   const auto until = Clock::now() + kLoadTimePerRound;
   (void)for_each_concurrently(tenants_.unloaded_tenants().size(), kBackgroundAttaches, [&](size_t) {
@@ -163,21 +163,34 @@ void Maintenance::maintain_tenants() {
   changed_.notify_all();
 }
 
+// An error is not logged here. Tenant::shards_status() reports it, and the next visit tries again.
+void Maintenance::start_shard_work(const std::shared_ptr<Tenant>& tenant) {
+  const MutexLock lock(mutex_);
+  if (!shard_visits_.insert(tenant->shard_id()).second) return;
+  shard_threads_.submit([this, tenant] {
+    (void)tenant->update_other_shards(Tenant::Urgency::kWhenDue);
+    (void)tenant->delete_discarded_shards();
+    const MutexLock end_lock(mutex_);
+    shard_visits_.erase(tenant->shard_id());
+  });
+}
+
 void Maintenance::visit(const std::shared_ptr<Tenant>& tenant, std::optional<layer::UnixSeconds> history_now) {
+  if (tenant->has_shard_work() && tenant->check_active()) start_shard_work(tenant);
   {
     const MutexLock lock(mutex_);
-    if (gc_visits_.contains(tenant->id())) return;
-    if (history_now) gc_visits_[tenant->id()];
+    if (gc_visits_.contains(tenant->shard_id())) return;
+    if (history_now) gc_visits_[tenant->shard_id()];
   }
   if (history_now) {
     gc_threads_.submit([this, tenant, history_now] {
       Status status = maintain_tenant(*tenant, history_now);
       const MutexLock lock(mutex_);
-      gc_visits_[tenant->id()] = std::move(status);
+      gc_visits_[tenant->shard_id()] = std::move(status);
     });
   } else if (const Status status = maintain_tenant(*tenant, std::nullopt); !status) {
-    used_at_[tenant->id()] = Clock::now();
-    log_if_changed(tenant->id(), status);
+    used_at_[tenant->shard_id()] = Clock::now();
+    log_if_changed(tenant->shard_id(), status);
   }
 }
 
@@ -189,23 +202,25 @@ Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSec
     if (history_now && status) status = confirm_unreported_uploads(tenant);
     if (tenant.is_heat_map_due()) {
       const Result<bool> uploaded = tenant.upload_heat_map();
-      if (!uploaded) log::info("could not upload the heat map", {{"tenant", tenant.id()}, {"error", uploaded.error()}});
+      if (!uploaded)
+        log::info("could not upload the heat map",
+                  {{"tenant", to_string(tenant.shard_id())}, {"error", uploaded.error()}});
     }
     // kUnavailable, for example from a lagging ancestor, is retried in the next period.
     return status || status.error().code == ErrorCode::kUnavailable ? Status() : status;
   }
-  if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
+  if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.shard_id());
   if (status.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kHandoverPeriod);
   // Do not report the error if the tenant is broken, closed or owned by another pageserver. That is already logged.
   return tenant.is_broken() || tenant.is_closed() || status.error().code == ErrorCode::kFenced ? Status() : status;
 }
 
-void Maintenance::log_if_changed(const TenantId& tenant, const Status& status) {
+void Maintenance::log_if_changed(const ShardId& tenant, const Status& status) {
   if (status || status.error().code == ErrorCode::kCanceled)
     errors_.erase(tenant);
   else if (std::exchange(errors_[tenant], status.error().code) != status.error().code)
     log::warn("tenant maintenance failed, retrying",
-              {{"tenant", tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});
+              {{"tenant", tenant.tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});
 }
 
 }  // namespace helium::pageserver

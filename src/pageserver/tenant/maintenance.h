@@ -40,26 +40,29 @@ class Maintenance {
   void maintain_timelines();
   void maintain_tenants();
   Status discover_and_attach();
-  std::set<TenantId> tenants_to_visit(Clock::time_point now, bool is_gc_round);
+  std::set<ShardId> tenants_to_visit(Clock::time_point now, bool is_gc_round);
   Status maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
   void visit(const std::shared_ptr<Tenant>& tenant, std::optional<layer::UnixSeconds> history_now);
-  void log_if_changed(const TenantId& tenant, const Status& status);
+  void start_shard_work(const std::shared_ptr<Tenant>& tenant);
+  void log_if_changed(const ShardId& tenant, const Status& status);
 
   Tenants& tenants_;
   MeasuredResource layer_memory_{Resource::kLayerMemoryBytes};  // Only the first thread uses it.
   // Only the second thread (tenant_task_) uses these fields.
   HistoryClock clock_;
   Clock::time_point last_gc_ = Clock::now();
-  std::map<TenantId, ErrorCode> errors_;
-  std::map<TenantId, Clock::time_point> used_at_;  // Has only the recently used tenants.
+  std::map<ShardId, ErrorCode> errors_;
+  std::map<ShardId, Clock::time_point> used_at_;  // Has only the recently used tenants.
   bool has_begun_ = false;
-  TenantId rotation_, gc_rotation_;
+  ShardId rotation_, gc_rotation_;
 
   Mutex mutex_;
   CondVar changed_;
   bool first_round_done_ GUARDED_BY(mutex_) = false;
   // The visits that were given to gc_threads_, with the result of each that has ended.
-  std::map<TenantId, std::optional<Status>> gc_visits_ GUARDED_BY(mutex_);
+  std::map<ShardId, std::optional<Status>> gc_visits_ GUARDED_BY(mutex_);
+  std::set<ShardId> shard_visits_ GUARDED_BY(mutex_);  // Those that were given to shard_threads_.
+  ThreadPool shard_threads_{64, /*max_idle_threads=*/1};
   ThreadPool gc_threads_{4, /*max_idle_threads=*/0};
   PeriodicTask timeline_task_, tenant_task_;
 };

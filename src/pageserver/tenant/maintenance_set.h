@@ -6,26 +6,28 @@
 #include <set>
 #include <utility>
 
-#include "common/base/ids.h"
+#include "common/base/shard_id.h"
 #include "common/base/threads/mutex.h"
 
 namespace helium::pageserver {
 
 class MaintenanceSet {
  public:
-  void add(const TenantTimelineId& id) {
+  using Entry = std::pair<ShardId, TimelineId>;
+
+  void add(const Entry& id) {
     const MutexLock lock(mutex_);
     ids_.insert(id);
   }
   // Returns all timelines and empties the set. The caller adds those again that need another visit.
-  std::set<TenantTimelineId> take() {
+  std::set<Entry> take() {
     const MutexLock lock(mutex_);
     return std::exchange(ids_, {});
   }
 
  private:
   Mutex mutex_;
-  std::set<TenantTimelineId> ids_ GUARDED_BY(mutex_);
+  std::set<Entry> ids_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

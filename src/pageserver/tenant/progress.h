@@ -13,7 +13,7 @@ namespace helium::pageserver {
 inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& timeline,
                                            const wire::ProgressRequest& request) {
   wire::ProgressReply reply{.request_id = request.request_id};
-  if (const auto tenant = tenants.tenant(timeline.id().tenant); tenant && (*tenant)->check_active())
+  if (const auto tenant = tenants.tenant(timeline.shard_id()); tenant && (*tenant)->check_active())
     reply.uploaded_lsn = timeline.store()->remote().uploaded_lsn();
   reply.compaction_debt = timeline.store()->writer().compaction_debt();
   reply.flushed_lsn = timeline.disk_consistent_lsn();
@@ -21,7 +21,7 @@ inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& tim
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.request_flush();
   if (const auto source = parse_host_port(request.safekeeper);
       source && auth::is_safekeeper_address(request.safekeeper))
-    tenants.hint_source(timeline.id(), *source, request.commit_lsn);
+    tenants.hint_source(timeline.shard_id(), timeline.id().timeline, *source, request.commit_lsn);
   // A request without commit_lsn comes from the compute's cache, which is waiting for the pageserver to ingest WAL
   // before it can evict data. Fetch the newest WAL at once in that case.
   if (!request.commit_lsn.is_valid()) timeline.signal_demand();

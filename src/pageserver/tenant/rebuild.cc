@@ -59,6 +59,39 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
     if (has_own_wal(*entry.timeline))
       HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 
+  HELIUM_TRY(load_shard_map());
+  const MutexLock lock(restructure_mutex_);
+  const Status others = rebuild_other_shards(checked, safekeepers);
+  const auto ids = others ? reset_subtree(checked, safekeepers) : fail(others.error());
+  // Shard 0 is about to promise the branches' whole history again, so no successor may start from the former indexes.
+  if (ids && id_.number != 0) HELIUM_TRY(upload_unknown_indexes());
+  const MutexLock brief_lock(mutex_);
+  being_rebuilt_.clear();
+  other_shards_->discard_reports();
+  return ids;
+}
+
+// The other shards go first, and get no cutoff for these timelines until shard 0 has given up its own.
+Status Tenant::rebuild_other_shards(const std::vector<TimelineEntry>& entries,
+                                    const std::vector<HostPort>& safekeepers) {
+  HELIUM_TRY(bring_shards_in_step());
+  {
+    const MutexLock lock(mutex_);
+    for (const TimelineEntry& entry : entries) being_rebuilt_.insert(entry.id.timeline);
+  }
+  HELIUM_TRY(update_other_shards(Urgency::kAlways));  // They then refuse any earlier update that is still in flight.
+  nlohmann::json sources = nlohmann::json::array();
+  for (const HostPort& source : entries[0].wal_sources(safekeepers)) sources.push_back(to_string(source));
+  return without_value(call_other_shards(entries[0].timeline->shard_count(),
+                                         {"POST",
+                                          fmt::format("/timeline/{}/rebuild", entries[0].id.timeline),
+                                          {{"safekeepers", sources}},
+                                          std::chrono::hours(6)}));
+}
+
+Result<std::vector<TimelineId>> Tenant::reset_subtree(const std::vector<TimelineEntry>& checked,
+                                                      const std::vector<HostPort>& safekeepers) {
+  const TimelineId id = checked.front().id.timeline;
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
   HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), entries));

@@ -26,7 +26,7 @@ constexpr uint64_t kSecondaryTurnBytes = 64 << 20;  // After this much, the next
 }  // namespace
 
 struct Secondaries::Secondary {
-  Secondary(const TenantsOptions& options, const TenantId& id, const std::filesystem::path& dir)
+  Secondary(const TenantsOptions& options, const ShardId& id, const std::filesystem::path& dir)
       : copy(options.store.disk, dir), remote(options.object_store, id) {
     status.tenant = id;
     status.wanted_bytes = status.resident_bytes = copy.resident().listed_bytes();
@@ -64,7 +64,7 @@ seconds next_heat_map_poll(seconds previous, size_t secondaries) {
 
 // --- Adding and removing secondaries ---
 
-std::filesystem::path Secondaries::dir_of(const TenantId& id) const {
+std::filesystem::path Secondaries::dir_of(const ShardId& id) const {
   return options_.data_dir / "secondaries" / to_string(id);
 }
 
@@ -74,7 +74,7 @@ Status Secondaries::load() {
   if (!options_.object_store || !disk.exists(root)) return {};
   HELIUM_ASSIGN(const std::vector<std::string> names, disk.list_dirs(root));
   for (const std::string& name : names) {
-    if (const auto id = parse_tenant_id(name); id && name == to_string(*id))
+    if (const auto id = parse_shard_id(name); id && name == to_string(*id))
       insert(*id);
     else if (name.ends_with(layer::kDeletedSuffix))
       layer::PartialDir::remove(disk, root / name);
@@ -83,14 +83,14 @@ Status Secondaries::load() {
   return {};
 }
 
-void Secondaries::insert(const TenantId& id) {
+void Secondaries::insert(const ShardId& id) {
   auto secondary = std::make_shared<Secondary>(options_, id, dir_of(id));
   const MutexLock lock(mutex_);
   secondaries_[id] = std::move(secondary);
   next_round_at_ = {};
 }
 
-bool Secondaries::mark_in_use(const TenantId& id) {
+bool Secondaries::mark_in_use(const ShardId& id) {
   const MutexLock lock(mutex_);
   const auto found = secondaries_.find(id);
   if (found != secondaries_.end()) found->second->is_tenant_in_use = true;
@@ -121,18 +121,18 @@ void Secondaries::stop() {
   for (const auto& [id, secondary] : secondaries_) secondary->copy.close();
 }
 
-Status Secondaries::add(const TenantId& id) {
+Status Secondaries::add(const ShardId& id) {
   if (!options_.object_store) return fail(ErrorCode::kInvalid, "a secondary needs an object store");
   const MutexLock lock(dirs_mutex_);
   if (mark_in_use(id)) return {};
   HELIUM_TRY(options_.store.disk->make_dirs(dir_of(id)));
   insert(id);
   start();
-  log::info("this pageserver is now a secondary of the tenant", {{"tenant", id}});
+  log::info("this pageserver is now a secondary of the tenant", {{"tenant", to_string(id)}});
   return {};
 }
 
-bool Secondaries::take(const TenantId& id) {
+bool Secondaries::take(const ShardId& id) {
   MutexLock lock(mutex_);
   const auto taken = secondaries_.extract(id);
   lock.unlock();
@@ -142,7 +142,7 @@ bool Secondaries::take(const TenantId& id) {
   return true;
 }
 
-Status Secondaries::remove(const TenantId& id) {
+Status Secondaries::remove(const ShardId& id) {
   Disk& disk = *options_.store.disk;
   const std::filesystem::path dir = dir_of(id), deleted_dir = dir.string() += layer::kDeletedSuffix;
   const MutexLock lock(dirs_mutex_);
@@ -150,11 +150,11 @@ Status Secondaries::remove(const TenantId& id) {
   HELIUM_TRY(disk.remove_tree(deleted_dir));
   if (disk.exists(dir)) HELIUM_TRY(disk.rename(dir, deleted_dir));
   HELIUM_TRY(disk.sync_dir(dir.parent_path()));
-  log::info("secondary was removed from this pageserver", {{"tenant", id}});
+  log::info("secondary was removed from this pageserver", {{"tenant", to_string(id)}});
   return disk.remove_tree(deleted_dir);
 }
 
-Status Secondaries::hand_over(const TenantId& id, const std::filesystem::path& destination) {
+Status Secondaries::hand_over(const ShardId& id, const std::filesystem::path& destination) {
   if (!contains(id)) return {};
   Disk& disk = *options_.store.disk;
   const MutexLock lock(dirs_mutex_);
@@ -164,7 +164,7 @@ Status Secondaries::hand_over(const TenantId& id, const std::filesystem::path& d
   return disk.sync_dir(dir_of(id).parent_path());
 }
 
-Status Secondaries::refresh(const TenantId& id) {
+Status Secondaries::refresh(const ShardId& id) {
   const MutexLock lock(mutex_);
   const auto found = secondaries_.find(id);
   if (found == secondaries_.end())
@@ -175,7 +175,7 @@ Status Secondaries::refresh(const TenantId& id) {
   return {};
 }
 
-bool Secondaries::contains(const TenantId& id) const {
+bool Secondaries::contains(const ShardId& id) const {
   const MutexLock lock(mutex_);
   return secondaries_.contains(id);
 }
@@ -229,7 +229,8 @@ bool Secondaries::update_all() {
     const uint64_t resident = secondary->copy.resident().listed_bytes();
     if (!removed) log::warn("could not remove the secondary of a deleted tenant", {{"error", removed.error()}});
     if (!is_done && before.error.empty() && is_done.error().code != ErrorCode::kCanceled)
-      log::info("could not update a secondary, retrying", {{"tenant", before.tenant}, {"error", is_done.error()}});
+      log::info("could not update a secondary, retrying",
+                {{"tenant", to_string(before.tenant)}, {"error", is_done.error()}});
     const Backoff<seconds> retry{kSecondaryRetryMin,
                                  std::max(kSecondaryRetryMax, kPollIntervalPerSecondary * std::ssize(all))};
     secondary->retry_interval = is_done ? seconds(0) : retry.next(secondary->retry_interval);

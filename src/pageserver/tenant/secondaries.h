@@ -22,7 +22,7 @@
 namespace helium::pageserver {
 
 struct SecondaryStatus {
-  TenantId tenant;
+  ShardId tenant;
   bool is_warm = false;  // True if it has all of the latest heat map that fits into its share of the disk.
   uint64_t wanted_bytes = 0, resident_bytes = 0;
   std::string error;  // The error of the latest attempt to update the copy, or empty.
@@ -47,25 +47,25 @@ class Secondaries {
 
   // If the secondary exists, the call tells it that its tenant is in use. It then reads the heat map in a minute or
   // less.
-  Status add(const TenantId& id);
-  Status remove(const TenantId& id);  // Succeeds if it does not exist.
+  Status add(const ShardId& id);
+  Status remove(const ShardId& id);  // Succeeds if it does not exist.
   // Ends the secondary, if there is one, and moves its files to `destination` for an attach.
-  Status hand_over(const TenantId& id, const std::filesystem::path& destination);
+  Status hand_over(const ShardId& id, const std::filesystem::path& destination);
   // Makes the secondary read the heat map now. It does not count as warm until it has done so. Errors: kNotFound.
-  Status refresh(const TenantId& id);
+  Status refresh(const ShardId& id);
 
-  bool contains(const TenantId& id) const;
+  bool contains(const ShardId& id) const;
   std::vector<SecondaryStatus> list() const;
   uint64_t downloaded_bytes() const { return downloaded_bytes_; }
 
  private:
   struct Secondary;
-  std::filesystem::path dir_of(const TenantId& id) const;
-  void insert(const TenantId& id);
-  bool mark_in_use(const TenantId& id);  // Returns false if there is no such secondary.
+  std::filesystem::path dir_of(const ShardId& id) const;
+  void insert(const ShardId& id);
+  bool mark_in_use(const ShardId& id);  // Returns false if there is no such secondary.
   bool begin_round_if_due();
   // Removes the secondary from the set, and closes its copy. Returns false if there is none.
-  bool take(const TenantId& id);
+  bool take(const ShardId& id);
   uint64_t capacity_bytes(uint64_t resident_bytes) const;
   void account_disk_space();
   bool update_all();  // Gives each secondary that is due one turn. Returns true if one has more to download.
@@ -78,7 +78,7 @@ class Secondaries {
 
   Mutex dirs_mutex_;  // Serializes creating, moving and removing the directories. Locked before mutex_.
   mutable Mutex mutex_;
-  std::map<TenantId, std::shared_ptr<Secondary>> secondaries_ GUARDED_BY(mutex_);
+  std::map<ShardId, std::shared_ptr<Secondary>> secondaries_ GUARDED_BY(mutex_);
   std::chrono::steady_clock::time_point next_round_at_ GUARDED_BY(mutex_);
   std::optional<PeriodicTask> task_ GUARDED_BY(mutex_);
 };

@@ -16,10 +16,11 @@ constexpr std::string_view kTenantMarker = "helium tenant 1\n";
 constexpr std::chrono::seconds kFirstAttachTimeout{10};
 constexpr size_t kMaxAwaitedTimelines = 10'000;
 
-layer::StoreOptions store_options_of(const TenantsOptions& options, const TenantId& tenant) {
+layer::StoreOptions store_options_of(const TenantsOptions& options, const ShardId& tenant) {
   layer::StoreOptions store = options.store;
-  store.account = TenantAccount::of(tenant);
-  if (options.object_store) store.remote = std::make_shared<layer::RemoteTenant>(options.object_store, tenant);
+  store.account = TenantAccount::of(tenant.tenant);
+  if (options.object_store)
+    store.remote = std::make_shared<layer::RemoteTenant>(options.object_store, tenant, options.address);
   return store;
 }
 
@@ -38,11 +39,11 @@ std::vector<HostPort> TimelineEntry::wal_sources(const std::vector<HostPort>& ex
   return sources;
 }
 
-std::filesystem::path Tenant::dir(const TenantsOptions& options, const TenantId& id) {
+std::filesystem::path Tenant::dir(const TenantsOptions& options, const ShardId& id) {
   return options.data_dir / "tenants" / to_string(id);
 }
 
-Status Tenant::make_dir(const TenantsOptions& options, const TenantId& id) {
+Status Tenant::make_dir(const TenantsOptions& options, const ShardId& id) {
   Disk& disk = *options.store.disk;
   layer::PartialDir new_dir(disk, dir(options, id));
   HELIUM_TRY(new_dir.clear());
@@ -55,7 +56,7 @@ Status Tenant::make_dir(const TenantsOptions& options, const TenantId& id) {
 
 // --- Lifecycle ---
 
-Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode,
+Tenant::Tenant(const ShardId& id, const TenantsOptions& options, AttachMode attach_mode,
                std::optional<uint64_t> assignment, std::function<void(const TimelineEntry&)> on_added)
     : id_(id),
       options_(options),
@@ -68,11 +69,12 @@ Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode att
   const Status loaded = load();
   if (loaded) return;
   broken_reason_ = loaded.error().full_text();
-  log::error("could not load tenant", {{"tenant", id}, {"error", broken_reason_}});
+  log::error("could not load tenant", {{"tenant", to_string(id)}, {"error", broken_reason_}});
   for (const std::string& name :
        options.store.disk->list_dirs(dir(options, id) / "timelines").value_or(std::vector<std::string>()))
     if (const auto timeline = parse_timeline_id(name))
-      timelines_[*timeline] = {.id = {id, *timeline}, .broken_reason = "its tenant is broken: " + broken_reason_};
+      timelines_[*timeline] = {.id = {id.tenant, *timeline},
+                               .broken_reason = "its tenant is broken: " + broken_reason_};
 }
 
 Status Tenant::load() {
@@ -85,15 +87,20 @@ Status Tenant::load() {
                 "'" + marker.string() + "' is damaged, or was written by a later version of Helium");
   HELIUM_TRY(stores_.load());
   sync_timelines_with_stores();
-  return {};
+  return stores_.remote() ? Status() : load_shard_map();
 }
 
 TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const {
-  TimelineEntry entry{.id = {id_, member.id}, .ancestor_id = member.ancestor_id, .broken_reason = member.broken_reason};
+  TimelineEntry entry{
+      .id = {id_.tenant, member.id}, .ancestor_id = member.ancestor_id, .broken_reason = member.broken_reason};
   if (!member.store) return entry;
+  TimelineOptions options = options_.timeline;
+  options.shard_number = id_.number;
+  options.shard_split = id_.split;
+  options.other_shards_lsn = std::bind_front(&OtherShards::uploaded_lsn, other_shards_);
   if (member.ancestor_id && !ancestor) {
     entry.broken_reason = "its ancestor " + to_string(*member.ancestor_id) + " is not loaded";
-  } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options_.timeline)) {
+  } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options)) {
     entry.timeline = std::move(*timeline);
     entry.receiver = std::make_shared<WalReceiver>(entry.timeline);
     if (const auto end = offloaded_wal_ends_.find(member.id); end != offloaded_wal_ends_.end())
@@ -147,8 +154,8 @@ Status Tenant::check_active() const {
 
 Status Tenant::run_pending_work() {
   Status active = check_active();
-  const bool has_no_pending_work =
-      config() && !stores_.has_removals() && stores_.check_no_promotion() && is_compared_with_store();
+  const bool has_no_pending_work = config() && !stores_.has_removals() && is_compared_with_store() &&
+                                   (id_.number != 0 || (stores_.check_no_promotion() && other_shards_->map()));
   if (active ? has_no_pending_work : active.error().code != ErrorCode::kUnavailable) return active;
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   if (is_closed_) return check_active();
@@ -165,8 +172,10 @@ Status Tenant::run_pending_work() {
   first_attach_ended_ = true;
   HELIUM_TRY(active);
   HELIUM_TRY(finish_deletions());
-  const Status configured = load_config();
-  if (stores_.check_no_promotion()) return configured;
+  Status configured = load_shard_map();
+  keep_first_error(configured, load_config());
+  // Another shard finishes a promotion when shard 0 sends its choices.
+  if (id_.number != 0 || stores_.check_no_promotion()) return configured;
   const Status promoted = stores_.finish_promotions([this] { sync_timelines_with_stores(); });
   return configured ? promoted : configured;
 }
@@ -257,8 +266,10 @@ void Tenant::load_offloaded_wal_ends() {
   std::map<TimelineId, Lsn> ingested;
   for (const TimelineEntry& entry : timelines())
     if (entry.timeline) ingested[entry.id.timeline] = entry.timeline->disk_consistent_lsn();
-  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_, ingested);
-  if (!ends) return log::info("could not list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
+  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_.tenant, ingested);
+  if (!ends)
+    return log::info("could not list the WAL in the object store",
+                     {{"tenant", to_string(id_)}, {"error", ends.error()}});
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)
     if (const auto entry = find_entry(id); entry && entry->timeline) entry->timeline->note_committed(end_lsn);
@@ -276,6 +287,20 @@ Status Tenant::load_config() {
                    "no history expires until the tenant's settings are set again: " + config_.error().message,
                    config_.error().hint);
   return config_ ? Status() : fail(config_.error());
+}
+
+Status Tenant::remove_from_store(const TenantsOptions& options, const ShardId& id) {
+  ObjectStore& store = *options.object_store;
+  if (id.number == 0) {
+    HELIUM_TRY(ShardClient(options.object_store, options.shard_transport).delete_shards(id.tenant, [](const ShardId&) {
+      return true;
+    }));
+    HELIUM_TRY(layer::remove_objects(store, shard_map_prefix(id.tenant)));
+  }
+  HELIUM_TRY(layer::RemoteTenant(options.object_store, id).remove_all());
+  return id.number == 0 || options.shard_bug == ShardBug::kAnyShardRemovesWal
+             ? layer::remove_objects(store, wal_prefix(id.tenant))
+             : Status();
 }
 
 // Checks that the object store has a timeline and its local layers. A timeline that was created without a store
@@ -393,6 +418,8 @@ Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
   // Attaching loads the tenant's settings last. While they are missing, the attach may still find this timeline.
   if (!config_ && config_.error().code == ErrorCode::kUnavailable)
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id_));
+  if (id_.number != 0 && !stores_.is_deleted(id))
+    return fail(ErrorCode::kUnavailable, fmt::format("shard {} does not have timeline {} yet", id_, id));
   return fail(ErrorCode::kNotFound, fmt::format("tenant {} has no timeline {}", id_, id));
 }
 
@@ -436,22 +463,39 @@ void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn u
 
 Status Tenant::promote(const TimelineId& id) {
   HELIUM_TRY(check_active());
+  HELIUM_TRY(find(id));
+  HELIUM_TRY(load_shard_map());
+  const MutexLock lock(restructure_mutex_);
+  if (const auto unfinished = stores_.first_unfinished_promotion()) HELIUM_TRY(promote_here(*unfinished, std::nullopt));
+  if (options_.shard_bug != ShardBug::kPromotesWithoutPreparation) HELIUM_TRY(bring_shards_in_step(id));
+  HELIUM_TRY(promote_here(id, std::nullopt));
+  return bring_shards_in_step();
+}
+
+Status Tenant::promote_here(const TimelineId& id, const layer::TenantStore::Choices& choices) {
+  HELIUM_TRY(check_active());
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_TRY(check_active());
   HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
   if (!timeline->has_inherited_data()) return fail(timeline->ancestor_lag_error());
   for (Timeline* each = timeline.get(); each != nullptr; each = each->ancestor().get()) HELIUM_TRY(each->checkpoint());
   is_promoting_ = true;
-  const Status promoted = stores_.promote(id, [this] { sync_timelines_with_stores(); });
+  const Status promoted = stores_.promote(id, [this] { sync_timelines_with_stores(); }, choices);
   is_promoting_ = false;
   return promoted;
 }
 
 Status Tenant::delete_timeline(const TimelineId& id) {
+  HELIUM_TRY(delete_timeline_here(id));
+  (void)update_other_shards(Urgency::kIfHealthy);  // Maintenance repeats it.
+  return {};
+}
+
+Status Tenant::delete_timeline_here(const TimelineId& id) {
   HELIUM_TRY(check_active());
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree(/*during_backups=*/true));
   HELIUM_TRY(check_active());
-  if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
+  if (const auto timeline = find(id); id_.number == 0 && timeline && (*timeline)->fence().has_primary())
     return fail(ErrorCode::kExists, fmt::format("cannot delete timeline {} while a compute uses it", id),
                 "Stop its endpoint first.");
   const Status removed = stores_.remove(id);
@@ -462,8 +506,8 @@ Status Tenant::delete_timeline(const TimelineId& id) {
 Status Tenant::finish_deletions() {
   return stores_.finish_removals([&](const TimelineId& timeline) {
     wal_expiry_.invalidate(timeline);
-    return options_.object_store
-               ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
+    return options_.object_store && id_.number == 0
+               ? layer::remove_objects(*options_.object_store, wal_prefix(id_.tenant) + to_string(timeline) + "/")
                : Status();
   });
 }
@@ -519,6 +563,7 @@ Status Tenant::repair_object(const TimelineId& id, const std::string& key) {
 }
 
 Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline) {
+  if (id_.number != 0) return {};
   HELIUM_TRY(check_active());
   std::vector<TimelineEntry> entries;
   {
@@ -536,7 +581,10 @@ Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> 
   for (const TimelineEntry& entry : entries) {
     if (!entry.timeline) continue;
     HELIUM_ASSIGN(const TenantConfig settings, config());
-    const Lsn cutoff_lsn = retention_start_lsn(settings, entry.timeline->store()->index()->samples, now);
+    // A restore continues where the slowest shard ends, so that history must remain.
+    const Lsn limit =
+        options_.shard_bug == ShardBug::kCutoffPassesShards ? Lsn::max() : entry.timeline->other_shards_lsn();
+    const Lsn cutoff_lsn = retention_start_lsn(settings, entry.timeline->store()->index()->samples, now, limit);
     if (only_timeline) wal_expiry_.invalidate(*only_timeline);
     Status status = entry.timeline->advance_gc_cutoff(cutoff_lsn, leases_now);
     if (status) status = expire_wal(*entry.timeline);

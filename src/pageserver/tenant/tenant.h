@@ -1,8 +1,9 @@
-// Tenant runs the timelines of one tenant. It has one Timeline and one WalReceiver for each store in its
+// Tenant runs the timelines of one shard of a tenant. It has one Timeline and one WalReceiver for each store in its
 // layer::TenantStore.
 //
 // tenant.cc implements loading, attaching, deletion and history retention. timeline_creation.cc creates roots and
-// branches, and rebuild.cc rebuilds branches.
+// branches, and rebuild.cc rebuilds branches. Only shard 0 takes such requests. It passes their results on
+// (shard_coordination.cc), and the other shards apply them (shard_updates.cc).
 //
 // The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tenant_store.h describes
 // the other files in that directory.
@@ -25,6 +26,9 @@
 #include "pageserver/wal/wal_expiry.h"
 #include "pageserver/wal/wal_receiver.h"
 #include "common/object_store/wal_dir.h"
+#include "pageserver/shards/other_shards.h"
+#include "pageserver/shards/shard_client.h"
+#include "pageserver/shards/split_rules.h"
 
 namespace helium::pageserver {
 
@@ -44,6 +48,10 @@ struct TenantsOptions {
   // image or a copy of the cluster (common/object_store/marker.h).
   std::function<Status()> check_marker = nullptr;
   std::shared_ptr<ProjectTemplates> templates = nullptr;  // Tenants::open() sets it.
+  uint64_t disk_reserve_bytes = 0;                        // The free space that layers must not use.
+  std::string address{};  // HOST:PORT at which other pageservers reach the management API.
+  ShardTransport shard_transport = call_shard_at;
+  ShardBug shard_bug = ShardBug::kNone;
 };
 
 // A timeline, or the reason why it could not be loaded.
@@ -56,7 +64,15 @@ struct TimelineEntry {
 
   // Returns the safekeepers that may have the timeline's WAL: those known from the broker, plus `extra`.
   std::vector<HostPort> wal_sources(const std::vector<HostPort>& extra) const;
+  TimelineReport report() const;
 };
+
+struct ShardsStatus {
+  ShardMap map;
+  bool is_ready = false;  // True if the running split can be committed.
+  std::vector<ShardStatus> shards;
+};
+HELIUM_FIELDS(ShardsStatus, map, is_ready, shards)
 
 struct ImageProgress;
 
@@ -86,17 +102,21 @@ class Tenant {
  public:
   using AttachMode = layer::TenantStore::AttachMode;
   // Returns <datadir>/tenants/<id>.
-  static std::filesystem::path dir(const TenantsOptions& options, const TenantId& id);
+  static std::filesystem::path dir(const TenantsOptions& options, const ShardId& id);
   // Creates the directory of an empty tenant, atomically and durably.
-  static Status make_dir(const TenantsOptions& options, const TenantId& id);
+  static Status make_dir(const TenantsOptions& options, const ShardId& id);
+
+  // Removes the objects of a shard whose claim marks it as deleted. For shard 0, that includes all shards and the WAL.
+  static Status remove_from_store(const TenantsOptions& options, const ShardId& id);
 
   // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
   // outlive the tenant. `attach_mode` and `assignment` are passed to TenantStore::attach().
-  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::optional<uint64_t> assignment,
+  Tenant(const ShardId& id, const TenantsOptions& options, AttachMode attach_mode, std::optional<uint64_t> assignment,
          std::function<void(const TimelineEntry&)> on_added);
   ~Tenant() { close(); }
 
-  const TenantId& id() const { return id_; }
+  const TenantId& id() const { return id_.tenant; }
+  const ShardId& shard_id() const { return id_; }
   // Returns the generation under which this pageserver owns the tenant (layer::Claim), or 0 without an object store.
   uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
   bool is_broken() const { return !broken_reason_.empty(); }
@@ -181,7 +201,53 @@ class Tenant {
   bool is_heat_map_due() const { return heat_map_.is_due(); }
   Result<bool> upload_heat_map();  // Returns false if it has not changed, and so was not uploaded.
 
+  // --- Shards. These functions are for shard 0, except for apply_update(). ---
+
+  Result<ShardsStatus> shards_status() const;  // Uses the latest reports, and does not wait.
+  // Takes one step of a split. Errors: those of map_after_step(), and kUnavailable while a shard is not ready for it.
+  Status split(SplitStep step, const SplitRequest& request);
+  Result<nlohmann::json> call_shard(uint32_t number, const ShardCall& call);  // Any shard may call shard 0.
+  // Calls the shards from 1 to `count` - 1 concurrently. On another shard than 0, it returns no responses.
+  Result<std::vector<nlohmann::json>> call_other_shards(uint32_t count, const ShardCall& call);
+  bool has_shard_work() const;  // While this is true, the next two functions must be called periodically.
+  // Sends the other shards what they lack, and collects their progress. Returns kUnavailable if one does not respond.
+  using Urgency = OtherShards::Urgency;
+  Status update_other_shards(Urgency urgency, std::optional<TimelineId> next_promotion = std::nullopt);
+  Status delete_discarded_shards();  // Deletes the new shards of canceled splits.
+  // The other shards do not learn of a new root for as long as the returned handle exists.
+  std::shared_ptr<void> withhold_from_shards(const TimelineId& id);
+  Result<ShardReport> apply_update(const ShardUpdate& update);
+
  private:
+  // These are defined in shard_coordination.cc.
+  struct TreeDescription {
+    std::vector<TimelineUpdate> timelines;  // ancestors first
+    Status completeness;                    // An error if a timeline is left out.
+  };
+  TreeDescription describe_tree() const;
+  Status for_other_shards(uint32_t count, const std::function<Status(uint32_t)>& work) const;
+  Status update_shard(const ShardId& shard, Urgency urgency, std::optional<TimelineId> next_promotion);
+  Result<bool> narrow_copied_trees(const ShardMap& map);
+  Status bring_shards_in_step(std::optional<TimelineId> next_promotion = std::nullopt);
+  Status upload_unknown_indexes();
+  Status load_shard_map();
+  Status store_shard_map(const ShardMap& map) REQUIRES(shard_map_mutex_);
+  Status check_may_commit() const;
+  // These are defined in shard_updates.cc.
+  Status apply_promotion(const ShardUpdate& update);
+  Status apply_timeline(const TimelineUpdate& update, const ShardMap& map, Clock::time_point deadline);
+  Status add_described_timeline(const TimelineDescription& wanted, const ShardMap& map, Clock::time_point deadline);
+  Status upload_inherited_data(const TimelineId& id);
+  // These change only this shard.
+  Result<std::shared_ptr<Timeline>> create_timeline_here(const NewTimeline& request);
+  Result<std::shared_ptr<Timeline>> add_entry(const layer::TenantStore::Member& member,
+                                              std::shared_ptr<Timeline> ancestor);
+  Status delete_timeline_here(const TimelineId& id);
+  Status promote_here(const TimelineId& id, const layer::TenantStore::Choices& choices);
+  Result<std::vector<TimelineId>> reset_subtree(const std::vector<TimelineEntry>& checked,
+                                                const std::vector<HostPort>& safekeepers);
+  Status rebuild_other_shards(const std::vector<TimelineEntry>& entries, const std::vector<HostPort>& safekeepers);
+
   using TreeLock = std::unique_lock<std::shared_mutex>;
   // Locks tree_mutex_ exclusively. It never waits for an import, because the caller's thread and locks also serve other
   // tenants.
@@ -206,7 +272,7 @@ class Tenant {
                                                               const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
 
-  const TenantId id_;
+  const ShardId id_;
   const TenantsOptions& options_;
   const std::function<void(const TimelineEntry&)> on_added_;
   const AttachMode attach_mode_;
@@ -218,6 +284,18 @@ class Tenant {
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
   std::atomic<bool> first_attach_ended_{false}, has_listed_wal_{false};
   const Clock::time_point constructed_at_ = Clock::now();
+
+  const std::shared_ptr<OtherShards> other_shards_ = std::make_shared<OtherShards>(options_.shard_bug);
+  ShardClient shard_client_{options_.object_store, options_.shard_transport};
+  std::atomic<bool> may_have_discarded_shards_{false};
+  // On shard 0, it serializes promotions, rebuilds and the steps of splits. On the others, it serializes updates. It is
+  // locked first.
+  Mutex restructure_mutex_;
+  std::pair<uint32_t, uint64_t> last_update_ GUARDED_BY(restructure_mutex_);  // Its generation and sequence.
+  std::string last_sender_ GUARDED_BY(restructure_mutex_);
+  std::array<Mutex, pg::kShardsMax>
+      update_mutexes_;     // Each serializes the updates of a shard. Locked before tree_mutex_.
+  Mutex shard_map_mutex_;  // Serializes reading and writing the map. Locked after tree_mutex_.
 
   // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
   Mutex imports_mutex_;
@@ -239,6 +317,8 @@ class Tenant {
   // During a takeover: the timelines that must not be served yet, and the timelines that find() has refused.
   std::set<TimelineId> not_ready_ GUARDED_BY(mutex_);
   mutable std::set<TimelineId> awaited_ GUARDED_BY(mutex_);
+  std::map<TimelineId, std::weak_ptr<void>> withheld_ GUARDED_BY(mutex_);
+  std::set<TimelineId> being_rebuilt_ GUARDED_BY(mutex_);
   std::string attach_error_ GUARDED_BY(mutex_);
   Status marker_refusal_ GUARDED_BY(mutex_);  // An error while the marker keeps the tenant from being claimed.
   Result<TenantConfig> config_ GUARDED_BY(mutex_) =

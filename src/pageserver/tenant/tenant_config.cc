@@ -30,10 +30,11 @@ Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view 
 }
 
 Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples,
-                        layer::UnixSeconds now) {
+                        layer::UnixSeconds now, Lsn limit) {
   constexpr layer::UnixSeconds kMinRetentionSeconds = 3600;
   Lsn start;
   for (const layer::LsnAndTime& sample : samples) {
+    if (sample.lsn > limit) break;
     const layer::UnixSeconds age = now - sample.time;
     const bool exceeds_size_limit =
         config.pitr_max_bytes > 0 && samples.back().lsn >= sample.lsn + config.pitr_max_bytes;

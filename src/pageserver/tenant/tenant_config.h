@@ -26,7 +26,8 @@ Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view 
 
 // Returns the LSN at which the retained history starts, or 0 if all of it is retained. `samples` records when each LSN
 // arrived, and the result is one of their LSNs.
+// The result is at most `limit`.
 Lsn retention_start_lsn(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples,
-                        layer::UnixSeconds now);
+                        layer::UnixSeconds now, Lsn limit = Lsn::max());
 
 }  // namespace helium::pageserver

@@ -16,7 +16,12 @@ namespace {
 
 constexpr size_t kMaxSavedBrokerUpdates = 100'000;
 
-Error secondary_error(const TenantId& id) {
+// Returns the elements of a set or map by ShardId that belong to the tenant.
+auto shards_among(const auto& shards, const TenantId& tenant) {
+  return std::ranges::subrange(shards.lower_bound(tenant), shards.lower_bound({tenant, UINT32_MAX, 0}));
+}
+
+Error secondary_error(const ShardId& id) {
   return {.code = ErrorCode::kUnavailable,
           .message = fmt::format("this pageserver is only a secondary of tenant {}", id),
           .hint = "Try again at the pageserver that 'helium tenant list' shows."};
@@ -60,9 +65,9 @@ Status Tenants::load() {
   const std::filesystem::path root = options_.data_dir / "tenants";
   HELIUM_TRY(disk.make_dirs(root));
   HELIUM_ASSIGN(const std::vector<std::string> dirs, disk.list_dirs(root));
-  std::set<TenantId> found;
+  std::set<ShardId> found;
   for (const std::string& name : dirs) {
-    const auto id = parse_tenant_id(name.substr(0, name.find('.')));
+    const auto id = parse_shard_id(name.substr(0, name.find('.')));
     if (!id) continue;
     if (name == to_string(*id))
       found.insert(*id);
@@ -73,25 +78,25 @@ Status Tenants::load() {
   if (found.size() > kLoadedAtStartMax) {
     const MutexLock lock(mutex_);
     unloaded_.swap(found);
-    for (const TenantId& id : unloaded_)
-      if (broker_) broker_->subscribe({id, {}});
+    for (const ShardId& id : unloaded_)
+      if (broker_) broker_->subscribe({id.tenant, {}});
   }
-  for (const TenantId& id : found) HELIUM_TRY(add(id));
+  for (const ShardId& id : found) HELIUM_TRY(add(id));
   return {};
 }
 
-bool Tenants::is_unloaded(const TenantId& id) const {
+bool Tenants::is_unloaded(const ShardId& id) const {
   const MutexLock lock(mutex_);
   return unloaded_.contains(id);
 }
 
-std::shared_ptr<Tenant> Tenants::load_unloaded(const TenantId& id) const {
+std::shared_ptr<Tenant> Tenants::load_unloaded(const ShardId& id) const {
   const MutexLock load_lock(load_mutex_);
   return is_unloaded(id) ? construct(id, Tenant::AttachMode::kOnlyIfOwner, std::nullopt) : nullptr;
 }
 
 // The attach runs on another thread, because the tenant serves reads even if the object store does not respond.
-void Tenants::load_and_attach(const TenantId& id) const {
+void Tenants::load_and_attach(const ShardId& id) const {
   const std::shared_ptr<Tenant> loaded = load_unloaded(id);
   if (!loaded) return;
   const auto ended = std::make_shared<std::promise<void>>();
@@ -107,7 +112,7 @@ std::shared_ptr<Tenant> Tenants::load_next() {
   while (true) {
     MutexLock lock(mutex_);
     if (unloaded_.empty()) return nullptr;
-    const TenantId id = *unloaded_.begin();
+    const ShardId id = *unloaded_.begin();
     lock.unlock();
     if (std::shared_ptr<Tenant> loaded = load_unloaded(id)) return loaded;
   }
@@ -116,7 +121,7 @@ std::shared_ptr<Tenant> Tenants::load_next() {
 // --- Adding and removing tenants ---
 
 // Loads a new instance of the tenant from its directory, which is created if it is missing.
-Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachMode attach_mode,
+Result<std::shared_ptr<Tenant>> Tenants::add(const ShardId& id, Tenant::AttachMode attach_mode,
                                              std::optional<uint64_t> assignment) {
   const auto before = tenant(id);
   if (before) (*before)->stop();
@@ -124,16 +129,16 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
   return construct(id, attach_mode, assignment);
 }
 
-std::shared_ptr<Tenant> Tenants::construct(const TenantId& id, Tenant::AttachMode attach_mode,
+std::shared_ptr<Tenant> Tenants::construct(const ShardId& id, Tenant::AttachMode attach_mode,
                                            std::optional<uint64_t> assignment) const {
   {
     const MutexLock lock(mutex_);
     being_added_.insert(id);
   }
-  if (broker_) broker_->subscribe({id, {}});
+  if (broker_) broker_->subscribe({id.tenant, {}});
   // Without the secondary's files the tenant is only slower, so an error here does not stop the attach.
   if (Status moved = secondaries_->hand_over(id, Tenant::dir(options_, id) / layer::TenantStore::kWarmDir); !moved)
-    log::warn("could not take over the files of the secondary", {{"tenant", id}, {"error", moved.error()}});
+    log::warn("could not take over the files of the secondary", {{"tenant", to_string(id)}, {"error", moved.error()}});
   auto added = std::make_shared<Tenant>(id, options_, attach_mode, assignment,
                                         [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
   {
@@ -150,7 +155,7 @@ std::shared_ptr<Tenant> Tenants::construct(const TenantId& id, Tenant::AttachMod
   return added;
 }
 
-Status Tenants::remove(const TenantId& id) {
+Status Tenants::remove(const ShardId& id) {
   const auto before = tenant(id);
   if (!before) return {};
   (*before)->stop();
@@ -161,15 +166,27 @@ Status Tenants::remove(const TenantId& id) {
   {
     const MutexLock lock(mutex_);
     tenants_.erase(id);
+    if (broker_ && shards_among(tenants_, id.tenant).empty() && shards_among(unloaded_, id.tenant).empty() &&
+        shards_among(being_added_, id.tenant).empty())
+      broker_->unsubscribe({id.tenant, {}});
   }
-  if (broker_) broker_->unsubscribe({id, {}});
   HELIUM_TRY(disk.sync_dir(dir.parent_path()));
-  log::info("tenant was removed from this pageserver", {{"tenant", id}});
+  log::info("tenant was removed from this pageserver", {{"tenant", to_string(id)}});
   return disk.remove_tree(deleted_dir);
 }
 
-Result<Claim> Tenants::read_newest_claim(const TenantId& id) const {
+Result<Claim> Tenants::read_newest_claim(const ShardId& id) const {
   return options_.object_store ? layer::RemoteTenant(options_.object_store, id).newest_claim() : Claim();
+}
+
+Result<bool> Tenants::is_in_shard_map(const ShardId& id) const {
+  if (!options_.object_store) return fail(ErrorCode::kInvalid, "shards need an object store");
+  HELIUM_ASSIGN(const Claim claim, read_newest_claim(id.tenant));
+  if (claim.owner == Claim::kDeleted) return false;
+  HELIUM_ASSIGN(const ShardMap map, read_shard_map(*options_.object_store, id.tenant));
+  // The store may have lost the map, which must not make the shard look obsolete.
+  if (map.epoch < id.split) return fail(ErrorCode::kInvalid, fmt::format("the shard map is older than shard {}", id));
+  return map.lists(id);
 }
 
 Status Tenants::create_tenant(const TenantId& id) {
@@ -185,11 +202,12 @@ Status Tenants::create_tenant(const TenantId& id) {
   return added->run_pending_work();
 }
 
-Status Tenants::attach_tenant(const TenantId& id, std::optional<uint64_t> assignment) {
+Status Tenants::attach_tenant(const ShardId& id, std::optional<uint64_t> assignment) {
   const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   const auto known = tenant(id);
-  if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
+  HELIUM_ASSIGN(const bool exists, id.number == 0 ? claim.generation > 0 || known : is_in_shard_map(id));
+  if (claim.owner == Claim::kDeleted || !exists)
     return fail(ErrorCode::kNotFound, fmt::format("the object store has no tenant {}", id));
   if (assignment && !claim.yields_to(options_.owner, *assignment))
     return fail(ErrorCode::kExists,
@@ -205,18 +223,18 @@ Status Tenants::attach_tenant(const TenantId& id, std::optional<uint64_t> assign
 // After a failure, the object store may or may not name the new owner. Loading the tenant again determines which.
 Status Tenants::release_ownership(Tenant& tenant, std::string_view successor) {
   Status status = tenant.release_ownership(successor);
-  if (!status && tenant.is_closed()) (void)add(tenant.id());
+  if (!status && tenant.is_closed()) (void)add(tenant.shard_id());
   return status;
 }
 
-Status Tenants::detach_tenant(const TenantId& id) {
+Status Tenants::detach_tenant(const ShardId& id) {
   const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const auto known, tenant(id));
   HELIUM_TRY(release_ownership(*known, Claim::kNobody));
   return remove(id);
 }
 
-Status Tenants::forget_tenant(const TenantId& id) {
+Status Tenants::forget_tenant(const ShardId& id) {
   const MutexLock exclusive_lock(lifecycle_mutex(id));
   const auto known = tenant(id);
   if (!known) return {};
@@ -230,10 +248,12 @@ Status Tenants::forget_tenant(const TenantId& id) {
   return remove(id);
 }
 
-Status Tenants::delete_tenant(const TenantId& id) {
+Status Tenants::delete_tenant(const ShardId& id) {
   const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.owner != Claim::kDeleted) {
+    HELIUM_ASSIGN(const bool is_needed, id.number == 0 ? false : is_in_shard_map(id));
+    if (is_needed) return fail(ErrorCode::kInvalid, fmt::format("shard {} can only be deleted with its tenant", id));
     if (claim.generation > 0 && secondaries_->contains(id)) return fail(secondary_error(id));
     if (claim.generation == 0) HELIUM_TRY(secondaries_->remove(id));
     if (claim.generation > 0 && !tenant(id))
@@ -242,10 +262,8 @@ Status Tenants::delete_tenant(const TenantId& id) {
     HELIUM_ASSIGN(const auto known, tenant(id));
     HELIUM_TRY(release_ownership(*known, Claim::kDeleted));
   }
-  if (options_.object_store) {
-    HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
-    HELIUM_TRY(layer::remove_objects(*options_.object_store, wal_prefix(id)));
-  }
+  if (const std::shared_ptr<Tenant> running = find_loaded(id)) running->stop();
+  if (options_.object_store) HELIUM_TRY(Tenant::remove_from_store(options_, id));
   HELIUM_TRY(secondaries_->remove(id));
   // Remove the local directory last. After a crash, it makes the next startup load the tenant and finish the deletion.
   return remove(id);
@@ -253,15 +271,15 @@ Status Tenants::delete_tenant(const TenantId& id) {
 
 Status Tenants::discover() {
   if (has_discovered_) return {};
-  HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
-  const auto add_if_owned = [&](const TenantId& id) -> Status {
+  HELIUM_ASSIGN(const std::set<ShardId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
+  const auto add_if_owned = [&](const ShardId& id) -> Status {
     const MutexLock exclusive_lock(lifecycle_mutex(id));
     if (is_unloaded(id) || tenant(id)) return {};
     HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
     return {};
   };
-  const std::vector<TenantId> listed(ids.begin(), ids.end());
+  const std::vector<ShardId> listed(ids.begin(), ids.end());
   std::vector<Status> results(listed.size());  // One tenant's error does not hide the others.
   HELIUM_TRY(for_each_concurrently(listed.size(), kConcurrentAttaches,
                                    [&](size_t i) { return results[i] = add_if_owned(listed[i]), Status(); }));
@@ -270,8 +288,8 @@ Status Tenants::discover() {
   return {};
 }
 
-Status Tenants::add_secondary(const TenantId& id) {
-  if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
+Status Tenants::add_secondary(const ShardId& id) {
+  if (!id.tenant.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
   const MutexLock exclusive_lock(lifecycle_mutex(id));
   if (tenant(id))
     return fail(ErrorCode::kExists, fmt::format("tenant {} is on this pageserver, so it cannot be a secondary", id),
@@ -281,7 +299,7 @@ Status Tenants::add_secondary(const TenantId& id) {
 
 // --- Lookup ---
 
-Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
+Result<std::shared_ptr<Tenant>> Tenants::tenant(const ShardId& id) const {
   if (is_unloaded(id)) load_and_attach(id);
   // The lock is held throughout, so that a secondary that is being attached is found as one or the other.
   const MutexLock lock(mutex_);
@@ -306,7 +324,7 @@ std::vector<std::shared_ptr<Tenant>> Tenants::tenants() const {
   return all;
 }
 
-std::set<TenantId> Tenants::unloaded_tenants() const {
+std::set<ShardId> Tenants::unloaded_tenants() const {
   const MutexLock lock(mutex_);
   return unloaded_;
 }
@@ -316,20 +334,20 @@ size_t Tenants::count() const {
   return tenants_.size() + unloaded_.size();
 }
 
-std::set<TenantId> Tenants::take_used() {
+std::set<ShardId> Tenants::take_used() {
   const MutexLock lock(mutex_);
   return std::exchange(used_, {});
 }
 
-std::shared_ptr<Tenant> Tenants::find_loaded(const TenantId& id) const {
+std::shared_ptr<Tenant> Tenants::find_loaded(const ShardId& id) const {
   const MutexLock lock(mutex_);
   const auto found = tenants_.find(id);
   return found == tenants_.end() ? nullptr : found->second;
 }
 
-std::vector<TenantId> Tenants::next_in_rotation(TenantId& position, size_t count) const {
+std::vector<ShardId> Tenants::next_in_rotation(ShardId& position, size_t count) const {
   const MutexLock lock(mutex_);
-  std::vector<TenantId> ids;
+  std::vector<ShardId> ids;
   for (auto next = tenants_.upper_bound(position); ids.size() < std::min(count, tenants_.size()); ++next) {
     if (next == tenants_.end()) next = tenants_.begin();
     ids.push_back(position = next->first);
@@ -348,49 +366,54 @@ Result<std::shared_ptr<Timeline>> Tenants::create_timeline(const TenantId& id, c
   return found->create_timeline(request);
 }
 
-Result<std::shared_ptr<Timeline>> Tenants::find(const TenantTimelineId& id) const {
-  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
-  return found->find(id.timeline);
+Result<std::shared_ptr<Timeline>> Tenants::find(const ShardId& shard, const TimelineId& id) const {
+  HELIUM_ASSIGN(const auto found, tenant(shard));
+  return found->find(id);
 }
 
-Result<TimelineEntry> Tenants::find_entry(const TenantTimelineId& id) const {
-  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
-  return found->find_entry(id.timeline);
+Result<TimelineEntry> Tenants::find_entry(const ShardId& shard, const TimelineId& id) const {
+  HELIUM_ASSIGN(const auto found, tenant(shard));
+  return found->find_entry(id);
 }
 
-Result<std::vector<TimelineEntry>> Tenants::list_timelines(const TenantId& id) const {
+Result<std::vector<TimelineEntry>> Tenants::list_timelines(const ShardId& id) const {
   HELIUM_ASSIGN(const auto found, tenant(id));
   return found->timelines();
 }
 
-Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers) {
+Result<std::vector<TimelineId>> Tenants::rebuild(const ShardId& shard, const TimelineId& id,
+                                                 const std::vector<HostPort>& safekeepers) {
   const MutexLock rebuild_lock(rebuild_mutex_, std::try_to_lock);
-  if (!rebuild_lock.owns_lock())
+  if (!rebuild_lock.owns_lock() && shard.number == 0)
     return fail(ErrorCode::kExists, "another rebuild is still running",
                 "A rebuild continues even if its client has disconnected. Try again when it has ended.");
-  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
-  return found->rebuild(id.timeline, safekeepers, rebuilds_canceled_);
+  HELIUM_ASSIGN(const auto found, tenant(shard));
+  return found->rebuild(id, safekeepers, rebuilds_canceled_);
 }
 
 // --- WAL sources ---
 
-void Tenants::hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const {
-  if (const auto found = tenant(id.tenant)) (*found)->hint_source(id.timeline, safekeeper, upto);
+void Tenants::hint_source(const ShardId& shard, const TimelineId& id, const HostPort& safekeeper, Lsn upto) const {
+  if (const auto found = tenant(shard)) (*found)->hint_source(id, safekeeper, upto);
 }
 
 void Tenants::on_progress(const broker::TimelineProgress& progress) {
   const auto address = parse_host_port(progress.wal_address);
   if (!address) return;
+  std::vector<ShardId> shards;
   {
     const MutexLock lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
     if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key)) {
       broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
-      if (unloaded_.contains(progress.id.tenant)) return;  // Loading it replays the update.
+    } else {  // Loading a shard cannot replay this update.
+      for (const ShardId& id : shards_among(unloaded_, progress.id.tenant)) shards.push_back(id);
     }
+    for (const auto& [id, tenant] : shards_among(tenants_, progress.id.tenant)) shards.push_back(id);
   }
-  if (const auto entry = find_entry(progress.id); entry && entry->receiver)
-    entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
+  for (const ShardId& shard : shards)
+    if (const auto entry = find_entry(shard, progress.id.timeline); entry && entry->receiver)
+      entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
 }
 
 void Tenants::replay_broker_updates(const TimelineEntry& entry) const {

@@ -2,6 +2,8 @@
 // store records as owned by this pageserver. It adds and removes tenants and forwards broker updates to them.
 // Maintenance does their periodic background work.
 //
+// Each shard of a tenant counts as a tenant here, and a TenantId stands for shard 0.
+//
 // A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
 // an unfinished creation or removal, which have a special name (pageserver/layer/partial_dir.h).
 //
@@ -39,48 +41,52 @@ class Tenants {
   // Takes over a tenant from the object store. Its previous owner can then no longer publish or delete anything.
   // `assignment` is the number of the control plane's order. If a later order was already executed, the call returns
   // kExists and changes nothing. An order without a number is always executed.
-  Status attach_tenant(const TenantId& id, std::optional<uint64_t> assignment = std::nullopt);
+  Status attach_tenant(const ShardId& id, std::optional<uint64_t> assignment = std::nullopt);
   // Returns the tenant's current claim in the object store. Its generation is 0 if there is none.
-  Result<layer::Claim> read_newest_claim(const TenantId& id) const;
+  Result<layer::Claim> read_newest_claim(const ShardId& id) const;
   // Removes the tenant from this pageserver's disk. Its data stays in the object store.
-  Status detach_tenant(const TenantId& id);
+  Status detach_tenant(const ShardId& id);
   // Removes the local files of a tenant that another pageserver now owns, and only reads the object store. The call may
   // be repeated. Returns kExists if this pageserver still owns the tenant.
-  Status forget_tenant(const TenantId& id);
-  // Deletes all data of the tenant, including its WAL in the object store. The call may be repeated.
-  Status delete_tenant(const TenantId& id);
+  Status forget_tenant(const ShardId& id);
+  // Deletes all data of the tenant, including its WAL in the object store. A shard other than 0 is refused with
+  // kInvalid, unless its tenant is deleted or its split is canceled. The call may be repeated.
+  Status delete_tenant(const ShardId& id);
   // Adds the tenants that this pageserver owns according to the object store. Until this has succeeded, looking up an
   // unknown tenant returns kUnavailable.
   Status discover();
 
   // Makes this pageserver a secondary of the tenant, until it is attached here. Returns kExists if the tenant is here.
-  Status add_secondary(const TenantId& id);
+  Status add_secondary(const ShardId& id);
   Secondaries& secondaries() const { return *secondaries_; }
 
   // Returns kUnavailable for a tenant of which this pageserver is a secondary, because callers take kNotFound as final.
   // If the tenant is not loaded yet, this loads it and waits up to a second for its attach.
-  Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
+  Result<std::shared_ptr<Tenant>> tenant(const ShardId& id) const;
   std::vector<std::shared_ptr<Tenant>> tenants() const;  // Returns the loaded tenants.
-  std::set<TenantId> unloaded_tenants() const;
+  std::set<ShardId> unloaded_tenants() const;
   size_t count() const;  // Includes the tenants that are not loaded yet.
   // Loads one more tenant, without attaching it. Returns null if all are loaded.
   std::shared_ptr<Tenant> load_next();
   // Returns the tenants that were added or looked up since the previous call.
-  std::set<TenantId> take_used();
-  std::shared_ptr<Tenant> find_loaded(const TenantId& id) const;  // May return null. It does not count as a lookup.
+  std::set<ShardId> take_used();
+  std::shared_ptr<Tenant> find_loaded(const ShardId& id) const;  // May return null. It does not count as a lookup.
   // Returns up to `count` loaded tenants that follow `position`, and advances it. The first tenant follows the last.
-  std::vector<TenantId> next_in_rotation(TenantId& position, size_t count) const;
+  std::vector<ShardId> next_in_rotation(ShardId& position, size_t count) const;
   std::vector<TimelineEntry> all_timelines() const;
 
   // These functions forward to the Tenant.
   Result<std::shared_ptr<Timeline>> create_timeline(const TenantId& id, const NewTimeline& request);
-  Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const;
-  Result<TimelineEntry> find_entry(const TenantTimelineId& id) const;
-  Result<std::vector<TimelineEntry>> list_timelines(const TenantId& id) const;
-  void hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const;
+  Result<std::shared_ptr<Timeline>> find(const ShardId& shard, const TimelineId& id) const;
+  Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const { return find(id.tenant, id.timeline); }
+  Result<TimelineEntry> find_entry(const ShardId& shard, const TimelineId& id) const;
+  Result<TimelineEntry> find_entry(const TenantTimelineId& id) const { return find_entry(id.tenant, id.timeline); }
+  Result<std::vector<TimelineEntry>> list_timelines(const ShardId& id) const;
+  void hint_source(const ShardId& shard, const TimelineId& id, const HostPort& safekeeper, Lsn upto) const;
   // Calls Tenant::rebuild(). Returns kExists if another rebuild is running, because a rebuild may take hours and
   // occupies one of the API's few threads even after its client disconnects.
-  Result<std::vector<TimelineId>> rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers);
+  Result<std::vector<TimelineId>> rebuild(const ShardId& shard, const TimelineId& id,
+                                          const std::vector<HostPort>& safekeepers);
   // Makes rebuilds that are still reading WAL, and all later ones, fail with kCanceled. Call it before the pageserver
   // stops.
   void cancel_rebuilds() { rebuilds_canceled_ = true; }
@@ -91,19 +97,22 @@ class Tenants {
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
-  Mutex& lifecycle_mutex(const TenantId& id) { return lifecycle_mutexes_[id.bytes.back() % lifecycle_mutexes_.size()]; }
+  Mutex& lifecycle_mutex(const ShardId& id) {
+    return lifecycle_mutexes_[(id.tenant.bytes.back() + id.number) % lifecycle_mutexes_.size()];
+  }
   // The next three functions require the tenant's lifecycle_mutex().
-  Result<std::shared_ptr<Tenant>> add(const TenantId& id,
+  Result<std::shared_ptr<Tenant>> add(const ShardId& id,
                                       Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner,
                                       std::optional<uint64_t> assignment = std::nullopt);
   Status release_ownership(Tenant& tenant, std::string_view successor);
-  Status remove(const TenantId& id);
+  Status remove(const ShardId& id);
 
-  std::shared_ptr<Tenant> construct(const TenantId& id, Tenant::AttachMode attach_mode,
+  std::shared_ptr<Tenant> construct(const ShardId& id, Tenant::AttachMode attach_mode,
                                     std::optional<uint64_t> assignment) const;
-  bool is_unloaded(const TenantId& id) const;
-  std::shared_ptr<Tenant> load_unloaded(const TenantId& id) const;  // Returns null if another thread has loaded it.
-  void load_and_attach(const TenantId& id) const;
+  Result<bool> is_in_shard_map(const ShardId& id) const;  // Returns false if the tenant is deleted.
+  bool is_unloaded(const ShardId& id) const;
+  std::shared_ptr<Tenant> load_unloaded(const ShardId& id) const;  // Returns null if another thread has loaded it.
+  void load_and_attach(const ShardId& id) const;
 
   void on_progress(const broker::TimelineProgress& progress);
   void replay_broker_updates(const TimelineEntry& entry) const;
@@ -119,9 +128,9 @@ class Tenants {
   // tenant begins with tenant(), so it finds the tenant loaded.
   mutable Mutex load_mutex_;
   mutable Mutex mutex_;
-  mutable std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
-  mutable std::set<TenantId> being_added_ GUARDED_BY(mutex_);
-  mutable std::set<TenantId> unloaded_ GUARDED_BY(mutex_), used_ GUARDED_BY(mutex_);
+  mutable std::map<ShardId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
+  mutable std::set<ShardId> being_added_ GUARDED_BY(mutex_);
+  mutable std::set<ShardId> unloaded_ GUARDED_BY(mutex_), used_ GUARDED_BY(mutex_);
   struct BrokerUpdate {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;

@@ -577,7 +577,7 @@ Status Timeline::checkpoint() {
 }
 
 void Timeline::request_maintenance() const {
-  if (options_.maintenance_set) options_.maintenance_set->add(id_);
+  if (options_.maintenance_set) options_.maintenance_set->add({shard_id(), id_.timeline});
 }
 
 bool Timeline::needs_maintenance() const {

@@ -55,6 +55,9 @@ struct TimelineOptions {
   };
   std::shared_ptr<MaintenanceSet> maintenance_set{};  // Tenants sets it. It may be null in tests.
   StepLimits limits{};
+  uint32_t shard_number = 0, shard_split = 0;  // Those of the ShardId.
+  // Returns the LSN up to which all other shards have uploaded a timeline, or 0 if that is unknown.
+  std::function<Lsn(const TimelineId&)> other_shards_lsn = [](const TimelineId&) { return Lsn::max(); };
 };
 
 class Timeline : public std::enable_shared_from_this<Timeline> {
@@ -66,6 +69,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   ~Timeline();
 
   const TenantTimelineId& id() const { return id_; }
+  ShardId shard_id() const { return {id_.tenant, options_.shard_number, options_.shard_split}; }
+  uint32_t shard_count() const { return store_->ownership().striping.count; }  // The shards below it have all blocks.
   int pg_version() const { return metadata_.pg_version; }
   uint64_t system_identifier() const { return metadata_.system_identifier; }
   const std::shared_ptr<Timeline>& ancestor() const { return ancestor_; }
@@ -87,6 +92,12 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   void signal_demand() { waiters_.signal_demand(); }
   bool wait_for_demand(Clock::time_point deadline) { return waiters_.wait_for_demand(deadline); }
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
+  Lsn other_shards_lsn() const { return options_.other_shards_lsn(id_.timeline); }
+  // Returns the LSN before which no shard needs the WAL any more. Only shard 0 knows it, and the others return 0.
+  Lsn remote_consistent_lsn() const {
+    const Lsn own = store_->remote().remote_consistent_lsn();  // It is read first, because a split may begin meanwhile.
+    return std::min(own, other_shards_lsn());
+  }
   // The start of the retained history.
   Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }
   // Returns the highest LSN that may be read. It is below last_record_lsn() while an ancestor lags.

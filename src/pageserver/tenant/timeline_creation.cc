@@ -100,6 +100,13 @@ Status Tenant::import_timeline(const NewTimeline& request) {
 }
 
 Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
+  HELIUM_ASSIGN(const auto timeline, create_timeline_here(request));
+  (void)update_other_shards(
+      Urgency::kIfHealthy);  // Maintenance repeats it, and computes wait for a shard that is late.
+  return timeline;
+}
+
+Result<std::shared_ptr<Timeline>> Tenant::create_timeline_here(const NewTimeline& request) {
   if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id must not be zero");
   // Check before locking, because an attach may hold the lock while the object store hangs.
   HELIUM_TRY(check_active());
@@ -112,13 +119,18 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
     ancestor = *find_entry(*request.ancestor_id);
   }
   HELIUM_ASSIGN(const auto store, request.ancestor_id ? create_branch(request, ancestor) : create_root(request));
-  const TimelineEntry entry = open_entry({request.id, request.ancestor_id, store}, ancestor.timeline);
+  return add_entry({request.id, request.ancestor_id, store}, ancestor.timeline);
+}
+
+Result<std::shared_ptr<Timeline>> Tenant::add_entry(const layer::TenantStore::Member& member,
+                                                    std::shared_ptr<Timeline> ancestor) {
+  const TimelineEntry entry = open_entry(member, std::move(ancestor));
   {
     const MutexLock lock(mutex_);
-    timelines_[request.id] = entry;
+    timelines_[member.id] = entry;
   }
   if (entry.timeline) on_added_(entry);
-  return find(request.id);
+  return find(member.id);
 }
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
@@ -143,7 +155,7 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimel
   };
   HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill,
                                            upload_retry_policy(request), project ? project->layers.get() : nullptr));
-  log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+  log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_.tenant, request.id})},
                                  {"pg_version", image.pg_version()},
                                  {"data_checksums", image.data_checksums()},
                                  {"lsn", store->start_lsn()}});
@@ -171,7 +183,7 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTim
   TimelineMetadata metadata{ancestor.pg_version(), ancestor.system_identifier(), std::nullopt};
   if (point.start) metadata.state = IngestState{point.start->record_start, point.lsn, point.start->checkpoint, {}};
   HELIUM_ASSIGN(auto store, stores_.create({request.id, point.lsn, ancestor.store(), point.lsn, encode(metadata)}));
-  log::info("branch created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+  log::info("branch created", {{"timeline", to_string(TenantTimelineId{id_.tenant, request.id})},
                                {"ancestor", *request.ancestor_id},
                                {"asked", requested_lsn},
                                {"lsn", point.lsn},

@@ -89,7 +89,7 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
   if (lsn.is_valid()) {
     const WalHorizon horizon{lsn, witness_term(history, lsn)};
     HELIUM_TRY(timeline.store()->remote().upload());
-    if (timeline.store()->remote().remote_consistent_lsn() < horizon.retained_from_lsn()) return false;
+    if (timeline.remote_consistent_lsn() < horizon.retained_from_lsn()) return false;
     // Confirm ownership of the tenant before writing the horizon, so that a former owner writes nothing. Confirm it
     // again afterwards, so that WAL is removed only if any later owner is certain to see the horizon.
     HELIUM_TRY(remote.confirm_ownership());
@@ -108,7 +108,8 @@ Result<WalRequirement> oldest_required_wal(const Timeline& timeline) {
   if (timeline.is_archived()) return WalRequirement{retention_start_lsn, "archive"};
   HELIUM_ASSIGN(const WalRequirement requirement,
                 requirement_of_consumers(timeline, retention_start_lsn, timeline.last_record_lsn()));
-  const Lsn uploaded_lsn = std::max(timeline.store()->remote().uploaded_lsn(), timeline.start_lsn());
+  const Lsn uploaded_lsn =
+      std::max(std::min(timeline.store()->remote().uploaded_lsn(), timeline.other_shards_lsn()), timeline.start_lsn());
   return uploaded_lsn < requirement.from_lsn ? WalRequirement{uploaded_lsn, "upload"} : requirement;
 }
 

@@ -63,7 +63,7 @@ bool WalReceiver::within_thread_limit_locked(int unattended_max) {
 void WalReceiver::wake_locked() {
   if (stopping_) return;
   if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->max_awaited_lsn()) ||
-                    choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn()))) {
+                    choose_for_report_locked(timeline_->remote_consistent_lsn()))) {
     const bool has_slot = within_thread_limit_locked(kUnattendedMax / 2) ||
                           (within_thread_limit_locked(kUnattendedMax) && timeline_->has_inherited_data());
     // Too many receivers without a primary or a waiting reader have a thread already. The next poll() tries again.
@@ -113,6 +113,11 @@ std::vector<HostPort> WalReceiver::known_sources() const {
   return sources_.addresses_by_commit_lsn();
 }
 
+Lsn WalReceiver::known_commit_lsn() const {
+  MutexLock lock(mutex_);
+  return sources_.highest_commit_lsn();
+}
+
 std::string WalReceiver::source() const {
   MutexLock lock(mutex_);
   return current_ ? to_string(*current_) : "";
@@ -130,7 +135,7 @@ std::optional<HostPort> WalReceiver::choose_for_report_locked(Lsn uploaded) cons
 Status WalReceiver::report(const HostPort& safekeeper) {
   const Lsn ingested_lsn = timeline_->last_record_lsn();
   HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), ingested_lsn, std::chrono::seconds(1)));
-  HELIUM_TRY(feed->feedback(ingested_lsn, timeline_->store()->remote().remote_consistent_lsn()));
+  HELIUM_TRY(feed->feedback(ingested_lsn, timeline_->remote_consistent_lsn()));
   // Read the term history and the keepalive, because closing with unread data would reset the connection.
   for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
   return {};
@@ -160,7 +165,7 @@ std::optional<HostPort> WalReceiver::next_source() {
       is_streaming_ = true;
       return source;
     }
-    if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn())) {
+    if (const auto safekeeper = choose_for_report_locked(timeline_->remote_consistent_lsn())) {
       sources_.on_report(now);
       lock.unlock();
       (void)report(*safekeeper);  // A later broker update shows whether the report arrived.
@@ -231,8 +236,8 @@ Status WalReceiver::stream(const HostPort& source) {
   while (true) {
     if (Clock::now() < batching_until && feed->would_block() &&
         timeline_->wait_for_demand(std::exchange(batching_until, {})))
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn(),
-                                WalFeed::Hurry::kYes));
+      HELIUM_TRY(
+          feed->feedback(timeline_->last_record_lsn(), timeline_->remote_consistent_lsn(), WalFeed::Hurry::kYes));
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
     if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
@@ -267,7 +272,7 @@ Status WalReceiver::stream(const HostPort& source) {
     }
     if (now - last_feedback > std::chrono::milliseconds(200)) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn()));
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->remote_consistent_lsn()));
     }
     MutexLock lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->max_awaited_lsn())) {

@@ -63,6 +63,8 @@ class WalReceiver {
 
   // Returns the known safekeepers of this timeline, the one with the most WAL first.
   std::vector<HostPort> known_sources() const;
+  Lsn known_commit_lsn() const;  // Returns the highest one that a safekeeper has announced, or 0.
+
   // Returns the current source, such as "127.0.0.1:5454", or an empty string if there is no stream.
   std::string source() const;
   // Returns true if the receiver would now connect to a safekeeper to report that layers up to `uploaded` are in the

@@ -68,6 +68,12 @@ std::vector<HostPort> WalSources::addresses_by_commit_lsn() const {
   return addresses;
 }
 
+Lsn WalSources::highest_commit_lsn() const {
+  Lsn highest;
+  for (const auto& [address, source] : sources_) highest = std::max(highest, source.commit_lsn);
+  return highest;
+}
+
 bool WalSources::others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now,
                                       Lsn awaited_lsn) const {
   return std::ranges::any_of(sources_, [&](const auto& entry) {

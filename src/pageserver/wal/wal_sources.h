@@ -42,6 +42,7 @@ class WalSources {
   std::chrono::seconds connect_timeout(const HostPort& address) const;
   // Returns all sources, the one with the most WAL first.
   std::vector<HostPort> addresses_by_commit_lsn() const;
+  Lsn highest_commit_lsn() const;
   // Returns true if a source other than `current` has WAL after `ingested_lsn`, or may have WAL that readers wait for.
   bool others_may_have_more(const HostPort& current, Lsn ingested_lsn, Clock::time_point now,
                             Lsn awaited_lsn = Lsn()) const;

@@ -77,9 +77,12 @@ Status History::publish_lease(LsnAndTime lease) {
   });
 }
 
-Retention History::advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases) {
+Retention History::advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases,
+                                            std::span<const Lsn> promised_lsns) {
   const MutexLock lock(mutex_);
   std::set<Lsn> needed;
+  for (const Lsn lsn : promised_lsns)
+    if (in_memory_retention_.retains(KeyRange::all(), lsn)) needed.insert(lsn);
   for (const auto& [branch, lsn] : branch_points_) needed.insert(lsn);
   for (const LsnAndTime& lease : leases) needed.insert(lease.lsn);
   in_memory_retention_ = {std::max(in_memory_retention_.cutoff_lsn, cutoff_lsn), {}};
@@ -119,21 +122,23 @@ Status History::add_copy_sources(Retention& retention, const TimelineIndex& inde
   return add_copy_sources_locked(retention, index, interpreter);
 }
 
-Status History::advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now) {
+Status History::advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now, std::span<const Lsn> promised_lsns) {
   return compactor_.with_interpreter([&](const Interpreter& interpreter) {
     if (state_.map()->index.is_archived()) return Status();
-    return publish_cutoff(cutoff_lsn, now, interpreter);
+    return publish_cutoff(cutoff_lsn, now, promised_lsns, interpreter);
   });
 }
 
-Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
+Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, std::span<const Lsn> promised_lsns,
+                               const Interpreter& interpreter) {
   const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   const TimelineIndex& previous = map->index;
   std::vector<LsnAndTime> leases = previous.leases;
   std::erase_if(leases, [&](const LsnAndTime& lease) { return lease.time < now; });
   cutoff_lsn = std::min(cutoff_lsn, previous.disk_consistent_lsn);
-  Retention retention = advance_in_memory_cutoff(cutoff_lsn > previous.first_lsn() ? cutoff_lsn : Lsn(), leases);
+  Retention retention =
+      advance_in_memory_cutoff(cutoff_lsn > previous.first_lsn() ? cutoff_lsn : Lsn(), leases, promised_lsns);
   if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_copy_sources_locked(retention, previous, interpreter));
   // A promotion can leave the index without a sample (TimelineIndex::samples), and publish() then adds one.
   const bool lacks_samples = previous.samples.empty() && previous.disk_consistent_lsn > previous.start_lsn;

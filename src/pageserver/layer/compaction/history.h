@@ -38,8 +38,8 @@ class History {
   // Advances the cutoff to `cutoff_lsn`, which must be the end of a record, but not past disk_consistent_lsn(). Before
   // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the source LSNs of
   // the copied databases that exist at those LSNs. Later jobs free the space. Running jobs continue with the retention
-  // that they started with.
-  Status advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now);
+  // that they started with. `promised_lsns` are the branch points and leases of shard 0, which stay retained too.
+  Status advance_gc_cutoff(Lsn cutoff_lsn, UnixSeconds now, std::span<const Lsn> promised_lsns = {});
   // Corrects the index's record of when each LSN arrived (TimelineIndex::samples): times in the future, which come from
   // a wrong clock, become the current time. Call it only when the clock is known to be correct.
   Status clamp_future_samples();
@@ -52,8 +52,10 @@ class History {
 
  private:
   Status publish_lease(LsnAndTime lease);
-  Status publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
-  Retention advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
+  Status publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, std::span<const Lsn> promised_lsns,
+                        const Interpreter& interpreter);
+  Retention advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases,
+                                     std::span<const Lsn> promised_lsns);
   Status add_copy_sources_locked(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter)
       REQUIRES(change_mutex_);
 

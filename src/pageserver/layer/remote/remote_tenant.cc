@@ -31,6 +31,7 @@ std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:
 Bytes encode_claim(const Claim& claim, uint64_t nonce) {
   std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHeader, claim.owner, nonce);
   if (claim.assignment != 0) text += fmt::format("assignment {:016x}\n", claim.assignment);
+  if (!claim.address.empty()) text += fmt::format("address {}\n", claim.address);
   text += checksum_line(text);
   return Bytes(as_bytes(text).begin(), as_bytes(text).end());
 }
@@ -45,6 +46,11 @@ Result<Claim> decode_claim(ByteView bytes) {
     return fail(ErrorCode::kUnsupportedVersion, "ownership claim: written by a newer version of Helium");
   text.remove_prefix(kClaimHeader.size());
   Claim claim{.owner = std::string(text.substr(0, text.find('\n')))};
+  constexpr std::string_view kAddress = "\naddress ";
+  if (const size_t line = text.find(kAddress); line != text.npos) {
+    const std::string_view rest = text.substr(line + kAddress.size());
+    claim.address = rest.substr(0, rest.find('\n'));
+  }
   constexpr std::string_view kAssignment = "\nassignment ";
   if (const size_t line = text.find(kAssignment); line != text.npos) {
     text.remove_prefix(line + kAssignment.size());
@@ -61,12 +67,13 @@ Status remove_objects(ObjectStore& store, std::string_view prefix) {
   return store.remove_many(keys);
 }
 
-Result<std::set<TenantId>> RemoteTenant::list_tenants(ObjectStore& store) {
+Result<std::set<ShardId>> RemoteTenant::list_tenants(ObjectStore& store, const std::string& id_prefix) {
   constexpr std::string_view kClaims = "claims/";
-  HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list(kClaims));
-  std::set<TenantId> tenants;
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list(std::string(kClaims) + id_prefix));
+  std::set<ShardId> tenants;
   for (const ObjectInfo& claim : claims) {
-    if (const auto tenant = parse_tenant_id(claim.key.substr(kClaims.size(), kIdDigits))) tenants.insert(*tenant);
+    if (const auto tenant = parse_shard_id(claim.key.substr(kClaims.size(), claim.key.rfind('/') - kClaims.size())))
+      tenants.insert(*tenant);
   }
   return tenants;
 }
@@ -135,7 +142,7 @@ Status RemoteTenant::confirm_ownership() {
 Status RemoteTenant::repair_claim(const std::string& owner) {
   HELIUM_TRY(confirm_ownership());
   return store_->put(with_generation(claim_prefix(), generation_),
-                     encode_claim({generation_, owner, assignment_}, nonce_), PutMode::kReplace);
+                     encode_claim({generation_, owner, assignment_, address_}, nonce_), PutMode::kReplace);
 }
 
 Error RemoteTenant::mark_lost() {

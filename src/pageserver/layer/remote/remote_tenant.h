@@ -6,6 +6,8 @@
 //   tenants/TENANT/config/GENERATION                   the highest is current
 //   tenants/TENANT/heat_map                            what a secondary should download; replaced in place
 //
+// TENANT is the text of a ShardId, so each shard has its own objects and its own owner.
+//
 // A pageserver becomes the owner by writing a claim object with the next generation number, and does so again after
 // each restart. Any process may upload objects. An irreversible action, such as a deletion or an acknowledgement to a
 // client, must first upload the object that it depends on and then call confirm_ownership(). This guarantees that
@@ -24,6 +26,7 @@
 #include "pageserver/layer/format/heat_map.h"
 #include "pageserver/layer/format/timeline_index.h"
 #include "common/object_store/object_store.h"
+#include "common/base/shard_id.h"
 
 namespace helium::layer {
 
@@ -35,6 +38,7 @@ struct Claim {
   std::string owner;
   // The number of the control plane's latest order to attach the tenant that was executed, or 0 if there was none.
   uint64_t assignment = 0;
+  std::string address{};  // HOST:PORT of the owner's management API, at which shard 0 finds the other shards.
 
   // Returns true if `pageserver` may replace this claim for the order with the number `order`. The control plane
   // numbers its orders, so an order that arrives late cannot take the tenant from the pageserver of a later one.
@@ -59,9 +63,10 @@ struct RemoteObjects {
 
 class RemoteTenant {
  public:
-  RemoteTenant(std::shared_ptr<ObjectStore> store, const TenantId& tenant)
-      : store_(std::move(store)), tenant_(to_string(tenant)) {}
-  static Result<std::set<TenantId>> list_tenants(ObjectStore& store);
+  RemoteTenant(std::shared_ptr<ObjectStore> store, const ShardId& tenant, std::string address = "")
+      : store_(std::move(store)), tenant_(to_string(tenant)), address_(std::move(address)) {}
+  static Result<std::set<ShardId>> list_tenants(ObjectStore& store, const std::string& id_prefix = "");
+  const std::string& address() const { return address_; }  // Claim::address of this process
 
   const std::shared_ptr<ObjectStore>& store() const { return store_; }
   std::string layer_prefix(const TimelineId& timeline) const {
@@ -111,7 +116,7 @@ class RemoteTenant {
   Status put_if_absent(const std::string& key, ByteView content);
 
   const std::shared_ptr<ObjectStore> store_;
-  const std::string tenant_;
+  const std::string tenant_, address_;
   // A random value that is written into our claim objects. It distinguishes them from those of an earlier or concurrent
   // process with the same pageserver id.
   const uint64_t nonce_ = random_u64();

@@ -35,6 +35,7 @@ class RemoteTimeline {
   // Returns the LSN up to which data is known to be uploaded, including by earlier runs of the pageserver. It is only
   // for display. Use remote_consistent_lsn() to decide which WAL may be removed.
   Lsn uploaded_lsn() const;
+  std::optional<IndexSummary> uploaded_summary() const { return uploader_.uploaded_summary(); }
   void evict();  // removes uploaded layers from the local disk
   // Uploads all flushed data and removes it from the local disk. No compaction job runs and the GC cutoff does not
   // advance until more data is flushed or unarchive() is called.

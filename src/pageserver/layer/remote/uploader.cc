@@ -34,7 +34,18 @@ void Uploader::begin(const RemoteObjects& remote_objects, UnixSeconds remove_not
   if (has_all_layers) complete_index_ = map->index;
   if (!has_all_layers || remote_objects.newest() != map->index.version) return;
   uploaded_version_ = map->index.version;
-  uploaded_lsn_ = map->index.disk_consistent_lsn.bytes();
+  set_uploaded(map->index);
+}
+
+void Uploader::set_uploaded(const TimelineIndex& index) {
+  const MutexLock lock(summary_mutex_);
+  summary_ = {index.retention, index.ownership.striping.count, index.former_ancestor.is_valid()};
+  uploaded_lsn_ = index.disk_consistent_lsn.bytes();
+}
+
+std::optional<IndexSummary> Uploader::uploaded_summary() const {
+  const MutexLock lock(summary_mutex_);
+  return summary_;
 }
 
 bool Uploader::has_work() const {
@@ -149,7 +160,8 @@ Status Uploader::upload_index(TimelineIndex index) {
   HELIUM_TRY(remote.put_index(index.timeline_id, index.version, files.index));
   HELIUM_TRY(remote.confirm_ownership());
   confirmed_version_ = index.version;
-  uploaded_lsn_ = confirmed_lsn_ = index.disk_consistent_lsn.bytes();
+  confirmed_lsn_ = index.disk_consistent_lsn.bytes();
+  set_uploaded(index);
   return {};
 }
 

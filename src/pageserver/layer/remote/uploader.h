@@ -17,6 +17,13 @@
 
 namespace helium::layer {
 
+// The parts of an index that other shards depend on.
+struct IndexSummary {
+  Retention retention;
+  uint32_t shard_count = 1;
+  bool is_being_promoted = false;
+};
+
 class Uploader {
  public:
   Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
@@ -46,6 +53,7 @@ class Uploader {
 
   // Returns the LSN of the newest index that is known to be uploaded, by this process or an earlier one.
   Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }
+  std::optional<IndexSummary> uploaded_summary() const;  // Describes that same index, without waiting for an upload.
   // Returns the LSN of the newest index that this process uploaded and then confirmed its ownership for, or 0 if there
   // is none yet.
   Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }
@@ -55,6 +63,7 @@ class Uploader {
     std::weak_ptr<const LayerFile> file;
     uint64_t since_sequence = 0;  // No local index from this IndexVersion::sequence on references it.
   };
+  void set_uploaded(const TimelineIndex& index);
   void track_layers(const LayerMap& map) REQUIRES(mutex_);
   Status upload_index(TimelineIndex index) REQUIRES(index_mutex_);
   Status upload_layers(const LayerMap& map) REQUIRES(mutex_);
@@ -64,6 +73,8 @@ class Uploader {
   const StoreOptions& options_;
   const std::atomic<bool>& canceled_;
   std::atomic<uint64_t> uploaded_lsn_{0}, confirmed_lsn_{0};
+  mutable Mutex summary_mutex_;
+  std::optional<IndexSummary> summary_ GUARDED_BY(summary_mutex_);
 
   // This mutex is held during uploads, and nothing but uploading needs it.
   mutable Mutex mutex_;

@@ -1,0 +1,57 @@
+#include "pageserver/shards/shard_client.h"
+
+#include <fmt/format.h>
+
+#include "common/http/client.h"
+#include "common/wire/json_reader.h"
+#include "pageserver/layer/remote/remote_tenant.h"
+
+namespace helium::pageserver {
+
+Result<nlohmann::json> call_shard_at(const std::string& address, const ShardId& shard, const ShardCall& call) {
+  HELIUM_ASSIGN(const HostPort server, parse_host_port(address));
+  HELIUM_ASSIGN(const std::string body,
+                http::expect_ok(http::request(server, call.method, "/v1/tenant/" + to_string(shard) + call.path,
+                                              call.body.is_null() ? "" : call.body.dump(), call.timeout)));
+  return wire::parse_json_object(body);
+}
+
+Result<nlohmann::json> ShardClient::call(const ShardId& shard, const ShardCall& call) {
+  MutexLock lock(mutex_);
+  const std::string known = addresses_[shard];
+  lock.unlock();
+  Result<nlohmann::json> response =
+      known.empty() ? fail(ErrorCode::kUnavailable, "no pageserver has attached it") : transport_(known, shard, call);
+  if (response) return response;
+  const Result<layer::Claim> claim = layer::RemoteTenant(store_, shard).newest_claim();
+  if (!claim && known.empty()) response = fail(ErrorCode::kUnavailable, claim.error().message);
+  if (claim && !claim->address.empty() && claim->address != known) {
+    lock.lock();
+    addresses_[shard] = claim->address;
+    lock.unlock();
+    response = transport_(claim->address, shard, call);
+    if (response) return response;
+  }
+  Error error = std::move(response).error();
+  if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kTimeout) error.code = ErrorCode::kUnavailable;
+  error.message = fmt::format("shard {}: {}", shard.number, error.message);
+  return fail(std::move(error));
+}
+
+Status ShardClient::delete_shards(const TenantId& tenant, const std::function<bool(const ShardId&)>& is_obsolete) {
+  HELIUM_ASSIGN(const std::set<ShardId> listed, layer::RemoteTenant::list_tenants(*store_, to_string(tenant) + "-"));
+  std::vector<ShardId> shards;
+  std::ranges::copy_if(listed, std::back_inserter(shards), is_obsolete);
+  for (const ShardId& shard : shards) {
+    if (call(shard, {"DELETE", "/obsolete", nullptr, std::chrono::seconds(2)})) continue;
+    layer::RemoteTenant remote(store_, shard);
+    HELIUM_ASSIGN(const layer::Claim claim, remote.newest_claim());
+    if (claim.owner != layer::Claim::kDeleted &&
+        !remote.claim({claim.generation + 1, std::string(layer::Claim::kDeleted), claim.assignment}))
+      return fail(ErrorCode::kUnavailable, fmt::format("could not delete shard {}", shard), "Try again.");
+    HELIUM_TRY(remote.remove_all());
+  }
+  return {};
+}
+
+}  // namespace helium::pageserver
