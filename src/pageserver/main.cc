@@ -131,7 +131,6 @@ Status set_storage_options(const Arguments& arguments, Marker::Options marker, T
   options.timeline.limits = StepLimits::for_budget(options.memory_bytes);
   HELIUM_ASSIGN(const uint64_t job_bytes, size_or(arguments.job_budget, machine.job_bytes_per_second()));
   if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
-  options.disk_reserve_bytes = arguments.disk_reserve_bytes;
   if (arguments.disk_reserve_bytes > 0)
     options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
   if (!arguments.disk_budget.empty()) {

@@ -320,13 +320,7 @@ Result<json> cancel_verification(Verifications& verifications, const http::Reque
 
 void add_routes(http::Server& server, Tenants& tenants, Verifications& verifications, uint64_t pageserver_id) {
   server.set_status([&tenants, pageserver_id] {
-    const TenantsOptions& options = tenants.options();
-    const uint64_t free_bytes = options.store.disk->free_bytes(options.data_dir);
-    return json{{"id", pageserver_id},
-                {"status", "running"},
-                {"tenants", tenants.count()},
-                {"available_bytes", free_bytes - std::min(free_bytes, options.disk_reserve_bytes)}}
-        .dump();
+    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.count()}}.dump();
   });
   server.route("GET", "/v1/tenant", [&tenants](const http::Request&) {
     json list = json::array();

@@ -48,7 +48,6 @@ struct TenantsOptions {
   // image or a copy of the cluster (common/object_store/marker.h).
   std::function<Status()> check_marker = nullptr;
   std::shared_ptr<ProjectTemplates> templates = nullptr;  // Tenants::open() sets it.
-  uint64_t disk_reserve_bytes = 0;                        // The free space that layers must not use.
   std::string address{};  // HOST:PORT at which other pageservers reach the management API.
   ShardTransport shard_transport = call_shard_at;
   ShardBug shard_bug = ShardBug::kNone;

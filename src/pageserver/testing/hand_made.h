@@ -159,19 +159,12 @@ inline Bytes words(std::initializer_list<uint32_t> values) {
 
 inline constexpr Lsn kTestStart{0x1000028};
 
-// Creates the layer store of a cluster without relations.
-inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesystem::path& dir, const TimelineId& id,
-                                                              const layer::StoreOptions& options) {
+// Imports a cluster without relations into an empty store.
+inline Status fill_test_root(layer::TimelineStore& store) {
   const pg::ControlFile control = test_control_file();
   pg::Checkpoint checkpoint = control.checkpoint();
   checkpoint.next_full_xid = 1000;
-  layer::CreateOptions create;
-  create.timeline_id = id;
-  create.start_lsn = kTestStart;
-  create.store = options;
-  auto store = layer::TimelineStore::create(dir, std::move(create));
-  CHECK(store.has_value());
-  auto import = *(*store)->writer().begin_import();
+  auto import = *store.writer().begin_import();
   const auto add = [&](const layer::Key& key, const Bytes& bytes) {
     CHECK(import->add(key, layer::ValueKind::kData, bytes).has_value());
   };
@@ -182,7 +175,13 @@ inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesys
   add(layer::Key::db_dir(1663, 5), {});
   add(layer::Key::relmap(1663, 5), Bytes(512, std::byte{7}));
   TimelineMetadata metadata{15, 4711, IngestState{record_start, kTestStart, checkpoint, {}}};
-  CHECK(import->finish(encode(metadata)).has_value());
+  return import->finish(encode(metadata));
+}
+
+inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesystem::path& dir, const TimelineId& id,
+                                                              const layer::StoreOptions& options) {
+  auto store = layer::TimelineStore::create(dir, {.timeline_id = id, .start_lsn = kTestStart, .store = options});
+  CHECK(store && fill_test_root(**store));
   return *store;
 }
 
