@@ -12,6 +12,7 @@
 #include "common/io/net.h"
 #include "pageserver/layer/key.h"
 #include "common/pg/rel.h"
+#include "common/base/shard_id.h"
 
 // From version 10, fmt uses the format_as() functions that these types have.
 #if FMT_VERSION < 100000
@@ -33,6 +34,8 @@ struct fmt::formatter<helium::HostPort> : helium::pageserver::format_detail::ToS
 template <>
 struct fmt::formatter<helium::TenantTimelineId>
     : helium::pageserver::format_detail::ToStringFormatter<helium::TenantTimelineId> {};
+template <>
+struct fmt::formatter<helium::ShardId> : helium::pageserver::format_detail::ToStringFormatter<helium::ShardId> {};
 template <typename Tag>
 struct fmt::formatter<helium::Id<Tag>> : helium::pageserver::format_detail::ToStringFormatter<helium::Id<Tag>> {};
 template <>

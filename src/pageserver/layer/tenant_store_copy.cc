@@ -13,10 +13,10 @@ namespace helium::layer {
 Result<TimelineIndex> TenantStore::copy_layers(const ShardId& source_id, const TimelineId& id,
                                                const pg::BlockOwnership& ownership,
                                                std::chrono::steady_clock::time_point deadline) {
-  if (is_deleted(id)) return fail(ErrorCode::kInvalid, fmt::format("timeline {} was deleted", id));
+  if (is_deleted(id)) return fail(ErrorCode::kInvalid, fmt::format("timeline {} was deleted", to_string(id)));
   const auto unfinished = [&] {
     return fail(ErrorCode::kUnavailable,
-                fmt::format("timeline {} is being copied from shard {}", id, source_id.number));
+                fmt::format("timeline {} is being copied from shard {}", to_string(id), source_id.number));
   };
   RemoteTenant& own = *options_.remote;
   const RemoteTenant source(own.store(), source_id);
@@ -48,7 +48,7 @@ Result<TimelineIndex> TenantStore::copy_layers(const ShardId& source_id, const T
 Result<std::shared_ptr<TimelineStore>> TenantStore::add(TimelineIndex index) {
   const TimelineId id = index.timeline_id;
   if (find(id) || is_deleted(id) || pending_removals().contains(id))
-    return fail(ErrorCode::kInvalid, fmt::format("timeline {} exists or was deleted", id));
+    return fail(ErrorCode::kInvalid, fmt::format("timeline {} exists or was deleted", to_string(id)));
   HELIUM_ASSIGN(auto objects, index.layout.layers().empty() ? Listing() : options_.remote->list(id));
   HELIUM_TRY(make_names_durable(id, objects[id]));
   HELIUM_TRY(options_.remote->confirm_ownership());

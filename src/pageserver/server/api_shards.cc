@@ -59,7 +59,8 @@ Result<std::shared_ptr<Timeline>> find_request_timeline(Tenants& tenants, const 
 Result<std::vector<json>> forward_to_other_shards(Tenants& tenants, const http::Request& request, Timeout timeout) {
   HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
-  ShardCall call{request.method, request.path.substr(request.path.find("/timeline/")), nullptr, timeout};
+  ShardCall call{request.method, "", nullptr, timeout};
+  for (const std::string& segment : std::span(request.path).subspan(3)) call.path += "/" + percent_encode(segment);
   for (const auto& [name, value] : request.query)
     call.path +=
         fmt::format("{}{}={}", call.path.contains('?') ? '&' : '?', percent_encode(name), percent_encode(value));

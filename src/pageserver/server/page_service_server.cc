@@ -320,7 +320,7 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   HELIUM_ASSIGN(const auth::Caller caller, auth::authenticate(token, connection->output.channel().peer()));
   HELIUM_TRY(check_hello(caller, *hello));
   connection->token_watch.emplace(caller, [&socket = connection->output.socket()] { shutdown_socket(socket); });
-  HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));
+  HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->shard(), hello->timeline.timeline));
   connection->hello = *hello;
   TenantAccount& account = connection->timeline->store()->account();
   connection->output.set_account(account.shared_from_this());

@@ -1,4 +1,5 @@
 #include "pageserver/shards/other_shards.h"
+#include "pageserver/format.h"
 
 #include <fmt/format.h>
 

@@ -5,6 +5,7 @@
 #include "common/http/client.h"
 #include "common/wire/json_reader.h"
 #include "pageserver/layer/remote/remote_tenant.h"
+#include "pageserver/format.h"
 
 namespace helium::pageserver {
 

@@ -82,6 +82,7 @@ class ShardModel {
   Status fault(int one_in) {
     return one_in > 0 && pick(one_in) == 0 ? fail(ErrorCode::kUnavailable, "injected") : Status();
   }
+  static Status status_of(const auto& result) { return result ? Status() : fail(result.error()); }
   static void require(bool holds, const std::string& what) {
     if (!holds) throw std::runtime_error(what);
   }
@@ -152,7 +153,7 @@ class ShardModel {
     branch.wal.erase(branch.wal.upper_bound(lsn), branch.wal.end());
     branch.commits.erase(branch.commits.upper_bound(lsn), branch.commits.end());
     branch.removed_upto = lsn;
-    return without_value(first().create_timeline({.id = id, .ancestor_id = ancestor, .ancestor_start_lsn = lsn}));
+    return status_of(first().create_timeline({.id = id, .ancestor_id = ancestor, .ancestor_start_lsn = lsn}));
   }
 
   Status commit(const TimelineId& id) {
@@ -255,7 +256,7 @@ class ShardModel {
       case 13:
         if (!sent_.empty()) {
           const auto [to, call] = any_of(sent_);
-          return {"late update", without_value(deliver(to, call))};
+          return {"late update", status_of(deliver(to, call))};
         }
         [[fallthrough]];
       default: return {"write", commit(id)};

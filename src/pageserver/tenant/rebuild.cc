@@ -82,11 +82,12 @@ Status Tenant::rebuild_other_shards(const std::vector<TimelineEntry>& entries,
   HELIUM_TRY(update_other_shards(Urgency::kAlways));  // They then refuse any earlier update that is still in flight.
   nlohmann::json sources = nlohmann::json::array();
   for (const HostPort& source : entries[0].wal_sources(safekeepers)) sources.push_back(to_string(source));
-  return without_value(call_other_shards(entries[0].timeline->shard_count(),
-                                         {"POST",
-                                          fmt::format("/timeline/{}/rebuild", entries[0].id.timeline),
-                                          {{"safekeepers", sources}},
-                                          std::chrono::hours(6)}));
+  HELIUM_TRY(call_other_shards(entries[0].timeline->shard_count(),
+                               {"POST",
+                                fmt::format("/timeline/{}/rebuild", entries[0].id.timeline),
+                                {{"safekeepers", sources}},
+                                std::chrono::hours(6)}));
+  return {};
 }
 
 Result<std::vector<TimelineId>> Tenant::reset_subtree(const std::vector<TimelineEntry>& checked,

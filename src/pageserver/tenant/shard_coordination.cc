@@ -239,7 +239,8 @@ Status Tenant::load_shard_map() {
     return store_shard_map(*map);
   }
   other_shards_->set_map(map);
-  return without_value(std::move(map));
+  HELIUM_TRY(std::move(map));
+  return {};
 }
 
 bool Tenant::has_shard_work() const {

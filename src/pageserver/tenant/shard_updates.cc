@@ -75,7 +75,8 @@ Status Tenant::add_described_timeline(const TimelineDescription& wanted, const S
     return fail(ErrorCode::kCorrupt, fmt::format("the object store has lost timeline {} of shard {}", wanted.id, id_));
   }
   HELIUM_ASSIGN(const auto store, stores_.add(std::move(index)));
-  return without_value(add_entry({wanted.id, wanted.ancestor_id, store}, ancestor));
+  HELIUM_TRY(add_entry({wanted.id, wanted.ancestor_id, store}, ancestor));
+  return {};
 }
 
 Status Tenant::apply_timeline(const TimelineUpdate& update, const ShardMap& map, Clock::time_point deadline) {
