@@ -153,9 +153,11 @@ void add_tenant_commands(CommandLine& line) {
               HELIUM_ADMIN_ACTION(delete_tenant, id, confirmation()))
       .deletion_flag()
       .option("--project,--tenant-id,tenant_id", id, "Name or ID of the project.", kRequired);
+  static std::optional<uint64_t> shard;
   add_command(group, "migrate", "Move a tenant to another pageserver. Its endpoints keep running.",
-              HELIUM_ADMIN_ACTION(migrate_tenant, id, to))
+              HELIUM_ADMIN_ACTION(migrate_tenant, id, to, shard))
       .project(id, "tenant_id")
+      .option("--shard", shard, "Number of the shard to move. Default: all shards.")
       .option("--to", to, "ID of the pageserver to move the tenant to.", kRequired);
 }
 

@@ -87,15 +87,25 @@ void ClusterConfig::remove_tenant(TenantId id) {
   if (const std::optional<size_t> at = position_of(tenants, id)) tenants.erase(*at);
 }
 
-void TenantConfig::begin_move(uint64_t to) {
+void ShardConfig::begin_move(uint64_t to) {
   if (moving_to && moving_to != pageserver) left_at.insert(*moving_to);
   left_at.erase(to);
   moving_to = to;
 }
 
-void TenantConfig::finish_move() {
+void ShardConfig::finish_move() {
   if (moving_to != pageserver) left_at.insert(pageserver);
   pageserver = moving_to.value();
+}
+
+std::vector<ShardId> TenantConfig::shard_ids() const {
+  std::vector<ShardId> ids;
+  for (uint32_t number = 0; number < shard_map.count(); ++number) ids.push_back(shard_map.shard(id, number));
+  return ids;
+}
+
+bool TenantConfig::is_moving() const {
+  return std::ranges::any_of(shards, [](const ShardConfig& each) { return each.moving_to.has_value(); });
 }
 
 const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) const {
@@ -124,8 +134,36 @@ Result<PageserverConfig> ClusterConfig::find_pageserver(uint64_t id) const {
   return fail(ErrorCode::kNotFound, fmt::format("there is no pageserver {}: this cluster has {}", id, join_names(ids)));
 }
 
-PageserverConfig ClusterConfig::pageserver_of(const TenantId& tenant) const {
-  const TenantConfig* known = find_tenant(tenant);
+void ClusterConfig::remove_pageserver(uint64_t id) {
+  for (TenantConfig& tenant : tenants.change_all()) {
+    for (ShardConfig& shard : tenant.shards) shard.left_at.erase(id);
+  }
+  std::erase_if(pageservers, [&](const PageserverConfig& each) { return each.id == id; });
+}
+
+const ShardConfig* ClusterConfig::find_shard(const ShardId& id) const {
+  const TenantConfig* tenant = find_tenant(id.tenant);
+  return tenant != nullptr && tenant->shard_map.lists(id) ? &tenant->shards.at(id.number) : nullptr;
+}
+
+ShardConfig* ClusterConfig::find_shard(const ShardId& id) {
+  TenantConfig* tenant = find_tenant(id.tenant);
+  return tenant != nullptr && tenant->shard_map.lists(id) ? &tenant->shards.at(id.number) : nullptr;
+}
+
+ShardId ClusterConfig::shard_by_number(const TenantId& id, uint32_t number) const {
+  const TenantConfig* tenant = find_tenant(id);
+  return tenant != nullptr && number < tenant->shard_map.count() ? tenant->shard_map.shard(id, number) : id;
+}
+
+std::string ClusterConfig::shard_name(const ShardId& id) const {
+  const TenantConfig* tenant = find_tenant(id.tenant);
+  const bool is_only = id.number == 0 && (tenant == nullptr || tenant->shards.size() == 1);
+  return fmt::format("{}tenant {}", is_only ? "" : fmt::format("shard {} of ", id.number), to_string(id.tenant));
+}
+
+PageserverConfig ClusterConfig::pageserver_of(const ShardId& shard) const {
+  const ShardConfig* known = find_shard(shard);
   return known != nullptr ? find_pageserver(known->pageserver).value() : pageservers.front();
 }
 
@@ -133,18 +171,20 @@ std::string ClusterConfig::pageserver_name(uint64_t id) const {
   return pageservers.size() == 1 ? "the pageserver" : fmt::format("pageserver {}", id);
 }
 
-std::vector<TenantId> ClusterConfig::tenants_at(uint64_t pageserver_id) const {
-  std::vector<TenantId> ids;
+std::vector<ShardId> ClusterConfig::shards_at(uint64_t pageserver_id) const {
+  std::vector<ShardId> ids;
   for (const TenantConfig& tenant : tenants) {
-    if (tenant.pageserver == pageserver_id) ids.push_back(tenant.id);
+    for (uint32_t number = 0; number < tenant.shards.size(); ++number) {
+      if (tenant.shards[number].pageserver == pageserver_id) ids.push_back(tenant.shard_map.shard(tenant.id, number));
+    }
   }
   return ids;
 }
 
-std::vector<uint64_t> ClusterConfig::pageservers_by_tenant_count() const {
+std::vector<uint64_t> ClusterConfig::pageservers_by_shard_count() const {
   std::vector<uint64_t> ids;
   for (const PageserverConfig& pageserver : pageservers) ids.push_back(pageserver.id);
-  std::ranges::sort(ids, {}, [&](uint64_t id) { return std::pair(tenants_at(id).size(), id); });
+  std::ranges::sort(ids, {}, [&](uint64_t id) { return std::pair(shards_at(id).size(), id); });
   return ids;
 }
 

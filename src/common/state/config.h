@@ -24,6 +24,7 @@
 #include "common/base/text/fields.h"
 #include "common/io/net.h"
 #include "common/object_store/location.h"
+#include "common/object_store/shard_map.h"
 #include "common/state/nodes.h"
 #include "common/state/project.h"
 #include "common/state/settings/declarations.h"
@@ -140,27 +141,39 @@ struct TimelineConfig {
   }
 };
 
+// Where one shard of a tenant is.
+struct ShardConfig {
+  uint64_t pageserver = 1;              // The pageserver that owns the shard.
+  std::optional<uint64_t> moving_to{};  // The target of a migration, until all computes have switched to it.
+  // The ids of other pageservers that may still have the shard's files on their disks: those that it was migrated away
+  // from, and the targets of abandoned migrations.
+  std::set<uint64_t> left_at{};
+  uint64_t assignment = 0;  // The number of the latest order to attach the shard. A pageserver refuses lower ones.
+  friend bool operator==(const ShardConfig&, const ShardConfig&) = default;
+
+  void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
+  void finish_move();            // Records that the pageserver `moving_to` has attached the shard.
+  uint64_t destination() const { return moving_to.value_or(pageserver); }
+  bool needs_pageserver(uint64_t pageserver_id) const {
+    return pageserver == pageserver_id || moving_to == pageserver_id || (moving_to && left_at.contains(pageserver_id));
+  }
+};
+
 struct TenantConfig {
   TenantId id;
   SharedList<TimelineConfig> timelines;
-  uint64_t pageserver = 1;            // The pageserver that owns the tenant.
-  std::optional<uint64_t> moving_to;  // The target of a migration, until all computes have switched to it.
-  // The ids of other pageservers that may still have the tenant's files on their disks: those that it was migrated away
-  // from, and the targets of abandoned migrations.
-  std::set<uint64_t> left_at;
+  std::vector<ShardConfig> shards{ShardConfig()};  // By shard number. It has one entry for each shard of `shard_map`.
+  ShardMap shard_map{};                            // A copy of the map in the object store, which may be newer.
   Project project{};
-  uint64_t assignment = 0;  // The number of the latest order to attach the tenant. A pageserver refuses lower ones.
   std::string unknown_columns{};  // As in TimelineConfig.
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   auto& shared_parts() { return timelines; }
   const auto& shared_parts() const { return timelines; }
 
-  void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
-  void finish_move();            // Records that the pageserver `moving_to` has attached the tenant.
-  bool needs_pageserver(uint64_t pageserver_id) const {
-    return pageserver == pageserver_id || moving_to == pageserver_id || (moving_to && left_at.contains(pageserver_id));
-  }
+  std::vector<ShardId> shard_ids() const;  // By shard number.
+  bool is_moving() const;                  // Returns true if the migration of any shard is unfinished.
+  bool is_splitting() const { return shard_map.phase != SplitPhase::kNone; }
   const TimelineConfig* find_branch(std::string_view branch_name) const;
   TimelineConfig* find_timeline(const TimelineId& id);
   const TimelineConfig* find_timeline(const TimelineId& id) const;
@@ -283,11 +296,12 @@ struct ClusterConfig {
 
   // Appends a pageserver with a new id. Returns kInvalid for invalid budgets.
   Status add_pageserver(PageserverConfig pageserver);
-  Result<PageserverConfig> find_pageserver(uint64_t id) const;   // The kNotFound error lists the existing ids.
-  PageserverConfig pageserver_of(const TenantId& tenant) const;  // Returns the first pageserver for an unknown tenant.
+  Result<PageserverConfig> find_pageserver(uint64_t id) const;  // The kNotFound error lists the existing ids.
+  PageserverConfig pageserver_of(const ShardId& shard) const;   // Returns the first pageserver for an unknown shard.
   std::string pageserver_name(uint64_t id) const;  // "pageserver 2", or "the pageserver" if there is only one.
-  std::vector<TenantId> tenants_at(uint64_t pageserver_id) const;
-  std::vector<uint64_t> pageservers_by_tenant_count() const;  // Returns all ids, those with the fewest tenants first.
+  std::vector<ShardId> shards_at(uint64_t pageserver_id) const;
+  std::vector<uint64_t> pageservers_by_shard_count() const;  // Returns all ids, those with the fewest shards first.
+  void remove_pageserver(uint64_t id);                       // No shard may be on it, or be moving to it.
 
   const SafekeeperConfig* find_safekeeper(uint64_t id) const;
   SafekeeperConfig* find_safekeeper(uint64_t id);
@@ -298,6 +312,11 @@ struct ClusterConfig {
 
   TenantConfig* find_tenant(const TenantId& id);
   const TenantConfig* find_tenant(const TenantId& id) const;
+  ShardConfig* find_shard(const ShardId& id);
+  const ShardConfig* find_shard(const ShardId& id) const;
+  ShardId shard_by_number(const TenantId& tenant, uint32_t number) const;  // Returns shard 0 for an unknown number.
+  // Returns "shard 2 of tenant ID", or "tenant ID" for a tenant's only shard.
+  std::string shard_name(const ShardId& id) const;
   TimelineConfig* find_timeline(const TenantTimelineId& id);
   const TimelineConfig* find_timeline(const TenantTimelineId& id) const;
   // Removes the tenant from this configuration, and unsets the default tenant if it was that one.

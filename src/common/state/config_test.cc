@@ -69,20 +69,20 @@ TEST(Config, AnOlderFormatIsRefusedAndIsNotDamage) {
 TEST(Config, NewPageserverGetsANewIdAndHasTheFewestTenants) {
   ClusterConfig config = sample();
   ASSERT_TRUE(config.add_pageserver({}));
-  EXPECT_THAT(config.pageservers_by_tenant_count(), testing::ElementsAre(1, 5, 3));
+  EXPECT_THAT(config.pageservers_by_shard_count(), testing::ElementsAre(1, 5, 3));
 }
 
 TEST(Config, SupersededMovesRecordEveryPageserverExceptTheOwner) {
-  TenantConfig tenant;
-  tenant.begin_move(2);
-  tenant.begin_move(3);
-  tenant.finish_move();
-  EXPECT_THAT(tenant.left_at, testing::ElementsAre(1, 2));
+  ShardConfig shard;
+  shard.begin_move(2);
+  shard.begin_move(3);
+  shard.finish_move();
+  EXPECT_THAT(shard.left_at, testing::ElementsAre(1, 2));
   for (int repeated = 0; repeated < 2; ++repeated) {
-    tenant.begin_move(1);
-    tenant.finish_move();
-    EXPECT_EQ(tenant.pageserver, 1u);
-    EXPECT_THAT(tenant.left_at, testing::ElementsAre(2, 3));
+    shard.begin_move(1);
+    shard.finish_move();
+    EXPECT_EQ(shard.pageserver, 1u);
+    EXPECT_THAT(shard.left_at, testing::ElementsAre(2, 3));
   }
 }
 

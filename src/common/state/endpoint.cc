@@ -48,9 +48,9 @@ json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
     if (!endpoint.is_primary()) fields["pageserver_apis"].push_back(to_string(config.http_address(pageserver)));
   };
   add("pageserver", config.pageserver_of(endpoint.tenant));
-  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
-  if (tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
-    add("next_pageserver", *config.find_pageserver(*tenant->moving_to));
+  const ShardConfig* shard = config.find_shard(endpoint.tenant);
+  if (shard && shard->destination() != shard->pageserver)
+    add("next_pageserver", *config.find_pageserver(*shard->moving_to));
   return fields;
 }
 

@@ -84,8 +84,8 @@ Result<WorkLock> lock_launches(const ClusterDir& cluster, WorkLock::Mode mode) {
   return WorkLock::acquire(cluster, "the computes", kWorkLockTimeout, mode);
 }
 
-Result<WorkLock> lock_placement(const ClusterDir& cluster, const TenantId& tenant) {
-  return WorkLock::acquire(cluster, "tenant " + to_string(tenant));
+Result<WorkLock> lock_placement(const ClusterDir& cluster, const ShardId& shard) {
+  return WorkLock::acquire(cluster, "tenant " + to_string(shard));
 }
 
 Result<WorkLock> lock_timeline_list(const ClusterDir& cluster, const TenantId& tenant, WorkLock::Mode mode) {

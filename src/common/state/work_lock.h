@@ -46,10 +46,10 @@ class WorkLock {
 Result<WorkLock> lock_daemons(const ClusterDir& cluster, Timeout timeout = kWorkLockTimeout);
 // Shared by the launches of computes. `helium stop` holds it exclusively, so that it misses no compute.
 Result<WorkLock> lock_launches(const ClusterDir& cluster, WorkLock::Mode mode);
-// Held while a tenant is attached to, detached from, or moved between pageservers.
-Result<WorkLock> lock_placement(const ClusterDir& cluster, const TenantId& tenant);
+// Held while a shard is attached to, detached from, or moved between pageservers.
+Result<WorkLock> lock_placement(const ClusterDir& cluster, const ShardId& shard);
 // Shared by the requests that create or delete a tenant's timelines at its pageserver. A migration holds it exclusively
-// while the tenant changes its pageserver.
+// while shard 0 changes its pageserver.
 Result<WorkLock> lock_timeline_list(const ClusterDir& cluster, const TenantId& tenant, WorkLock::Mode mode);
 // Held while a compute is launched on the timeline, while one of its endpoints is destroyed, and while it is created on
 // safekeepers.

@@ -22,12 +22,13 @@ struct EndpointHealth {
   uint32_t failing_subscriptions = 0;
   // These two are 0 below the limits for a finding.
   uint32_t transaction_id_age = 0;
-  uint64_t slot_wal_bytes = 0;  // The most WAL that one replication slot holds back.
+  uint64_t slot_wal_bytes = 0;   // The most WAL that one replication slot holds back.
+  uint32_t page_wait_shard = 0;  // The number of the shard for which the oldest page read waits.
 
   friend bool operator==(const EndpointHealth&, const EndpointHealth&) = default;
 };
 HELIUM_FIELDS(EndpointHealth, commit_wait_seconds, page_wait_seconds, login_wait_seconds, failing_subscriptions,
-              transaction_id_age, slot_wal_bytes)
+              transaction_id_age, slot_wal_bytes, page_wait_shard)
 
 // This empty file says that the primary may have subscriptions. No client wakes it for them, so it starts with its
 // node, unless it has suspended itself.

@@ -162,7 +162,8 @@ Status verify_branch(state::Cluster& cluster, const VerifyOptions& options);
 // Moves all tenants off a pageserver. If `to` is unset, each tenant goes to the reachable pageserver with the fewest
 // tenants.
 Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint64_t> to);
-Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to);
+Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to,
+                      std::optional<uint64_t> shard);
 
 struct PageserverOptions {
   uint16_t port = 0, http_port = 0;

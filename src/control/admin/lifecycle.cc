@@ -202,8 +202,8 @@ Status delete_tenant(state::Cluster& cluster, const std::string& tenant_id, cons
     const state::TenantConfig& tenant = *cluster.config.find_tenant(id);
     for (const state::TimelineConfig& timeline : tenant.timelines) HELIUM_TRY(control::check_unprotected(timeline));
     // A migration that has not changed the pageserver yet prevents the deletion, unless its source has lost the tenant.
-    const uint64_t pageserver = tenant.moving_to.value_or(tenant.pageserver);
-    if (pageserver != tenant.pageserver &&
+    const uint64_t pageserver = tenant.shards[0].destination();
+    if (pageserver != tenant.shards[0].pageserver &&
         clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
       return control::check_not_moving(tenant);
     HELIUM_TRY(stopped_endpoints(cluster, id));

@@ -50,22 +50,24 @@ Status check_may_remove_pageserver(const state::ClusterConfig& config, uint64_t 
     return fail(ErrorCode::kInvalid, "cannot remove the cluster's only pageserver",
                 "Add another one first with 'helium admin pageserver add'.");
   for (const state::TenantConfig& tenant : config.tenants) {
-    if (!tenant.needs_pageserver(id)) continue;
+    if (std::ranges::none_of(tenant.shards, [&](const auto& shard) { return shard.needs_pageserver(id); })) continue;
     return fail(ErrorCode::kInvalid, fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
                 fmt::format("Run 'helium admin pageserver drain {}' to move its tenants.", id));
   }
   return {};
 }
 
-// Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
+// Migrates a shard off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
 // target if that pageserver responds.
-Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig& tenant, uint64_t drained,
+Status migrate_off_pageserver(state::Cluster& cluster, const ShardId& id, uint64_t drained,
                               std::optional<uint64_t> to) {
-  const uint64_t pending_target = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
+  const state::ShardConfig* shard = cluster.config.find_shard(id);
+  if (shard == nullptr || !shard->needs_pageserver(drained)) return {};
+  const uint64_t pending_target = shard->destination() != drained ? shard->destination() : shard->pageserver;
   if (!to && pending_target != drained && clients::check_pageserver(cluster.config, pending_target))
     to = pending_target;
   HELIUM_ASSIGN(const uint64_t target, to ? *to : clients::choose_pageserver(cluster.config, drained));
-  return control::migrate_tenant(cluster, tenant.id, target);
+  return control::migrate_shard(cluster, id, target);
 }
 
 // Fails on several machines, where the control plane manages the storage daemons.
@@ -107,8 +109,7 @@ Status remove_pageserver(state::Cluster& cluster, uint64_t id) {
   HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kImmediate));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_TRY(check_may_remove_pageserver(config, id));  // It may have been given a tenant before it stopped.
-    for (state::TenantConfig& tenant : config.tenants.change_all()) tenant.left_at.erase(id);
-    std::erase(config.pageservers, pageserver);
+    config.remove_pageserver(id);
     return {};
   }));
   print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id,
@@ -148,7 +149,8 @@ Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint
   Status first_error;
   for (const state::TenantConfig& tenant : state::SharedList(cluster.config.tenants)) {
     HELIUM_TRY(state::check_not_interrupted());
-    if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
+    for (const ShardId& shard : tenant.shard_ids())
+      keep_first_error(first_error, migrate_off_pageserver(cluster, shard, id, to));
   }
   if (first_error)
     print_line("pageserver {0} has no tenants. Run 'helium admin pageserver remove {0}' to remove it from the cluster.",
@@ -156,20 +158,28 @@ Status drain_pageserver(state::Cluster& cluster, uint64_t id, std::optional<uint
   return first_error;
 }
 
-Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to) {
+Status migrate_tenant(state::Cluster& cluster, const std::string& tenant_id, uint64_t to,
+                      std::optional<uint64_t> shard) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
-  return control::migrate_tenant(cluster, tenant->id, to);
+  const std::vector<ShardId> shards = tenant->shard_ids();
+  if (shard >= shards.size())
+    return fail(ErrorCode::kNotFound, fmt::format("tenant {} has no shard {}", to_string(tenant->id), *shard),
+                fmt::format("Its highest shard number is {}.", shards.size() - 1));
+  for (const ShardId& each : shards) {
+    if (!shard || each.number == shard) HELIUM_TRY(control::migrate_shard(cluster, each, to));
+  }
+  return {};
 }
 
 Status update_started_storage(state::Cluster& cluster, std::optional<uint64_t> safekeeper) {
   if (safekeeper && !cluster.config.find_safekeeper(*safekeeper))
     return fail(ErrorCode::kNotFound, "there is no such safekeeper");
-  return safekeeper ? clients::create_missed_timelines(cluster, *safekeeper) : control::clean_up_moved_tenants(cluster);
+  return safekeeper ? clients::create_missed_timelines(cluster, *safekeeper) : control::clean_up_moved_shards(cluster);
 }
 
 Status finish_start(state::Cluster& cluster, bool with_endpoints) {
   Status first_error;
-  keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
+  keep_first_error(first_error, control::clean_up_moved_shards(cluster));
   const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const state::SafekeeperConfig& safekeeper : safekeepers) {
     if (safekeeper.role == state::SafekeeperRole::kRetired || safekeeper.node != cluster.config.own_node) continue;

@@ -84,7 +84,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
     HELIUM_TRY(cluster.config.find_pageserver(pageserver));
     state::TenantConfig& tenant = cluster.config.tenants.emplace_back();
     tenant.id = id.tenant;
-    tenant.pageserver = pageserver;
+    tenant.shards[0].pageserver = pageserver;
     control::plan_creation(operation, tenant.timelines.emplace_back(new_root_timeline(id.timeline, "main", initdb)));
     if (options.set_default) default_before = std::exchange(cluster.config.default_tenant, id.tenant);
     audit_operation(cluster, tenant, operation);
@@ -126,12 +126,12 @@ Status list_tenants(state::Cluster& cluster, bool as_json) {
     std::set<int> versions;
     for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
     rows.push_back({to_string(tenant.id), std::to_string(tenant.timelines.size()),
-                    fmt::format("{}", fmt::join(versions, ", ")), std::to_string(tenant.pageserver),
+                    fmt::format("{}", fmt::join(versions, ", ")), std::to_string(tenant.shards[0].pageserver),
                     is_default ? "yes" : ""});
     list.push_back({{"tenant_id", to_string(tenant.id)},
                     {"timelines", tenant.timelines.size()},
                     {"pg_versions", versions},
-                    {"pageserver", tenant.pageserver},
+                    {"pageserver", tenant.shards[0].pageserver},
                     {"is_default", is_default}});
     if (const auto found = tenant_problems.find(tenant.id); found != tenant_problems.end())
       list.back()[found->second.state] = found->second.reason;

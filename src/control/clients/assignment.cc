@@ -16,21 +16,22 @@ Result<uint64_t> next_assignment(uint64_t stored, const TenantClaim& claim) {
   return std::max(stored, claim.assignment) + 1;
 }
 
-Status attach_tenant(state::Cluster& cluster, TenantId id, uint64_t pageserver) {
-  HELIUM_ASSIGN(const auto response, call_pageserver(cluster.config, pageserver, "GET", tenant_path(id) + "/claim"));
+Status attach_shard(state::Cluster& cluster, ShardId id, uint64_t pageserver, Timeout timeout) {
+  HELIUM_ASSIGN(const auto response, call_pageserver(cluster.config, pageserver, "GET", tenant_path(id) + "/claim",
+                                                     nullptr, std::min(timeout, kCreateTimeout)));
   TenantClaim claim;
   if (response.is_object()) claim = {number_field(response, "assignment"), response.value("is_owner", false)};
   uint64_t assignment = 0;
-  HELIUM_TRY(cluster.update(id, [&](state::ClusterConfig& config) -> Status {
-    state::TenantConfig* tenant = config.find_tenant(id);
-    if (tenant == nullptr || tenant->moving_to.value_or(tenant->pageserver) != pageserver)
-      return fail(ErrorCode::kExists, fmt::format("another command has moved or deleted tenant {}", to_string(id)));
-    HELIUM_ASSIGN(assignment, next_assignment(tenant->assignment, claim));
-    tenant->assignment = assignment;
+  HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
+    state::ShardConfig* shard = config.find_shard(id);
+    if (shard == nullptr || shard->destination() != pageserver)
+      return fail(ErrorCode::kExists, fmt::format("another command has moved or deleted {}", config.shard_name(id)));
+    HELIUM_ASSIGN(assignment, next_assignment(shard->assignment, claim));
+    shard->assignment = assignment;
     return {};
   }));
   HELIUM_TRY(call_pageserver(cluster.config, pageserver, "POST", tenant_path(id) + "/attach",
-                             {{"assignment", assignment}}, kBulkTimeout));
+                             {{"assignment", assignment}}, timeout));
   return {};
 }
 

@@ -1,13 +1,14 @@
-// Orders a pageserver to attach a tenant. Each order has an assignment number, which the pageserver writes into the
-// tenant's claim, so that an order that arrives late cannot undo a later one (docs/formats/object_store.md).
+// Orders a pageserver to attach a shard. Each order has an assignment number, which the pageserver writes into the
+// shard's claim, so that an order that arrives late cannot undo a later one (docs/formats/object_store.md).
 
 #pragma once
 
+#include "control/clients/storage_api.h"
 #include "control/store/cluster.h"
 
 namespace helium::clients {
 
-// What a pageserver reports about a tenant's claim in the object store.
+// What a pageserver reports about a shard's claim in the object store.
 struct TenantClaim {
   uint64_t assignment = 0;
   bool is_owner = false;  // True if the claim names the pageserver that reported it.
@@ -18,9 +19,9 @@ struct TenantClaim {
 // claim was written by a cluster that was restored from this one's backup. The function does no I/O.
 Result<uint64_t> next_assignment(uint64_t stored, const TenantClaim& claim);
 
-// Stores a new assignment number and then attaches the tenant at the pageserver, which the state must already name as
-// the tenant's pageserver or as the target of its migration. Blocks, and reloads the cluster. The caller must not hold
+// Stores a new assignment number and then attaches the shard at the pageserver, which the state must already name as
+// the shard's pageserver or as the target of its migration. Blocks, and reloads the cluster. The caller must not hold
 // the cluster lock. Errors: kExists if the state or the claim names another pageserver by now, and the pageserver's.
-Status attach_tenant(state::Cluster& cluster, TenantId id, uint64_t pageserver);
+Status attach_shard(state::Cluster& cluster, ShardId id, uint64_t pageserver, Timeout timeout = kBulkTimeout);
 
 }  // namespace helium::clients

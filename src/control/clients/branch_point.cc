@@ -124,12 +124,13 @@ Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineI
 }
 
 Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                     const std::string& name, Lsn upto) {
+                                     const std::string& name, Lsn upto, std::optional<ShardId> only_shard) {
   Lsn last;
   auto last_progress = std::chrono::steady_clock::now();
   auto last_printed = last_progress;
   while (true) {
-    HELIUM_ASSIGN(const PageserverTimeline now, pageserver_timeline(config, id));
+    HELIUM_ASSIGN(const PageserverTimeline now,
+                  only_shard ? pageserver_timeline(config, *only_shard, id.timeline) : pageserver_timeline(config, id));
     if (now.readable_lsn >= upto) return {};
     const auto time = std::chrono::steady_clock::now();
     if (now.readable_lsn != last) {

@@ -42,7 +42,7 @@ Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineI
 // Waits until the pageserver has ingested WAL up to `upto`, and prints its progress. Returns kTimeout if ingest stalls.
 // `name` is the branch name.
 Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                     const std::string& name, Lsn upto);
+                                     const std::string& name, Lsn upto, std::optional<ShardId> only_shard = {});
 
 // Waits until the pageserver has ingested all of the timeline's WAL that was acknowledged before the call.
 Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant,

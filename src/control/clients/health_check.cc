@@ -48,9 +48,9 @@ class HealthSampler {
     }
     // Query the pageserver only if the branch has committed WAL that is not in uploaded layer files yet. This avoids a
     // request for each idle branch.
-    if (pageservers_up[tenant.pageserver] && uploaded_lsn < sample.commit_lsn())
+    if (pageservers_up[tenant.shards[0].pageserver] && uploaded_lsn < sample.commit_lsn())
       sample.ingest = ingest_position(tenant, timeline);
-    sample.is_pageserver_up = pageservers_up[tenant.pageserver];
+    sample.is_pageserver_up = pageservers_up[tenant.shards[0].pageserver];
     return sample;
   }
 
@@ -62,11 +62,12 @@ class HealthSampler {
   // result has an error and no LSN.
   std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant,
                                                 const state::TimelineConfig& timeline) {
-    const auto response = decode_response<PageserverTimeline>(call_pageserver(
-        config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}), nullptr, kHealthRequestTimeout));
+    const auto response = decode_response<PageserverTimeline>(
+        call_pageserver(config_, tenant.shards[0].pageserver, "GET", timeline_path({tenant.id, timeline.id}), nullptr,
+                        kHealthRequestTimeout));
     if (!response && response.error().code == ErrorCode::kTimeout)
-      pageservers_up[tenant.pageserver] = false;
-    else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.moving_to)
+      pageservers_up[tenant.shards[0].pageserver] = false;
+    else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.shards[0].moving_to)
       return IngestPosition{Lsn(), response.error().full_text()};
     if (!response || response->is_archived) return std::nullopt;
     return IngestPosition{response->last_record_lsn,

@@ -112,7 +112,7 @@ std::string unregistered_text(const state::ClusterConfig& config, const TenantId
       tenant ? tenant->find_timeline(info.ancestor_id.value_or(TimelineId())) : nullptr;
   std::string hint = "Register its ancestor first, or restore the newest control.db";
   // After a restore or a recovery, the timeline's safekeepers may be gone, and only `adopt` handles that.
-  const auto was_restored = [](const state::TenantConfig& each) { return each.assignment >> 32 != 0; };
+  const auto was_restored = [](const state::TenantConfig& each) { return each.shards[0].assignment >> 32 != 0; };
   if (std::ranges::any_of(config.tenants, was_restored) || (ancestor != nullptr && ancestor->branch.is_history())) {
     hint = fmt::format("Make it a branch with 'helium timeline adopt {} --branch-name NAME{}'", id,
                        tenant_option(config, tenant_id));
@@ -261,11 +261,12 @@ std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& co
     const auto tenants = decode_response<std::vector<PageserverTenant>>(
         call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout));
     for (const auto& [id, state, reason] : tenants.value_or(std::vector<PageserverTenant>())) {
-      const state::TenantConfig* tenant = config.find_tenant(id);
+      if (id.number != 0) continue;  // Shard 0 decides which timelines exist.
+      const state::TenantConfig* tenant = config.find_tenant(id.tenant);
       // The comparison would load a tenant that the pageserver has not needed since its start.
       if (state != "Active" && (state != "Unloaded" || tenant != nullptr)) continue;
-      if (tenant == nullptr || tenant->pageserver == pageserver.id)
-        compare_timeline_lists(config, pageserver.id, id, messages);
+      if (tenant == nullptr || tenant->shards[0].pageserver == pageserver.id)
+        compare_timeline_lists(config, pageserver.id, id.tenant, messages);
     }
   }
   return messages;

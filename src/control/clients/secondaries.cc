@@ -22,7 +22,7 @@ Result<PageserverSecondaries> list_secondaries(const state::ClusterConfig& confi
   try {
     response.at("secondaries").get_to(list.secondaries);
     for (const nlohmann::json& item : response.at("heat_maps")) {
-      HELIUM_ASSIGN(list.heat_maps.emplace_back(), parse_tenant_id(item.get<std::string>()));
+      HELIUM_ASSIGN(list.heat_maps.emplace_back(), parse_shard_id(item.get<std::string>()));
     }
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kInvalid, std::string("invalid list of secondaries: ") + error.what());
@@ -30,17 +30,17 @@ Result<PageserverSecondaries> list_secondaries(const state::ClusterConfig& confi
   return list;
 }
 
-Status add_secondary(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
-  return send_secondary_order(config, pageserver, "PUT", tenant_path(tenant) + "/secondary");
+Status add_secondary(const state::ClusterConfig& config, uint64_t pageserver, const ShardId& shard) {
+  return send_secondary_order(config, pageserver, "PUT", tenant_path(shard) + "/secondary");
 }
 
-Status remove_secondary(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
-  return send_secondary_order(config, pageserver, "DELETE", tenant_path(tenant) + "/secondary");
+Status remove_secondary(const state::ClusterConfig& config, uint64_t pageserver, const ShardId& shard) {
+  return send_secondary_order(config, pageserver, "DELETE", tenant_path(shard) + "/secondary");
 }
 
-Status set_heat_map_uploads(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant,
+Status set_heat_map_uploads(const state::ClusterConfig& config, uint64_t pageserver, const ShardId& shard,
                             bool is_enabled) {
-  return send_secondary_order(config, pageserver, is_enabled ? "PUT" : "DELETE", tenant_path(tenant) + "/heat_map");
+  return send_secondary_order(config, pageserver, is_enabled ? "PUT" : "DELETE", tenant_path(shard) + "/heat_map");
 }
 
 }  // namespace helium::clients

@@ -143,9 +143,10 @@ Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pagese
 Result<json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path,
                              const json& body, Timeout timeout) {
   constexpr std::string_view kPrefix = "/v1/tenant/";
-  const Result<TenantId> id = parse_tenant_id(path.starts_with(kPrefix) ? path.substr(kPrefix.size(), 32) : "");
-  if (const state::TenantConfig* tenant = id ? config.find_tenant(*id) : nullptr)
-    return call_pageserver(config, tenant->pageserver, method, path, body, timeout);
+  const std::string rest = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : "";
+  const Result<ShardId> id = parse_shard_id(rest.substr(0, rest.find_first_of("/?")));
+  if (const state::ShardConfig* shard = id ? config.find_shard(*id) : nullptr)
+    return call_pageserver(config, shard->pageserver, method, path, body, timeout);
   HELIUM_ASSIGN(const uint64_t any, choose_pageserver(config));
   return call_pageserver(config, any, method, path, body, timeout);
 }
@@ -166,30 +167,44 @@ Status delete_on_safekeeper(const state::ClusterConfig& config, uint64_t safekee
       unless_missing(call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout)));
 }
 
+std::string migration_command(const state::TenantConfig& tenant, uint32_t shard_number, uint64_t pageserver) {
+  return fmt::format("helium tenant migrate {}{} --to {}", to_string(tenant.id),
+                     tenant.shards.size() == 1 ? "" : fmt::format(" --shard {}", shard_number), pageserver);
+}
+
 std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfig& config) {
-  std::map<TenantId, TenantProblem> problems;
+  std::map<ShardId, TenantProblem> problems;
   for (const state::PageserverConfig& pageserver : config.pageservers) {
     const auto list = decode_response<std::vector<PageserverTenant>>(
         call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kQuickTimeout));
     if (!list) continue;
     for (const state::TenantConfig& tenant : config.tenants) {
-      if (tenant.pageserver != pageserver.id || tenant.timelines.empty() || tenant.timelines.front().creation) continue;
-      problems[tenant.id] = {"detached", "the pageserver does not have it. Run 'helium tenant attach' to load it "
-                                         "from the object store"};
+      if (tenant.timelines.empty() || tenant.timelines.front().creation) continue;
+      for (uint32_t number = 0; number < tenant.shard_map.serving_count(); ++number) {
+        if (tenant.shards[number].pageserver != pageserver.id) continue;
+        problems[tenant.shard_map.shard(tenant.id, number)] = {
+            "detached", "the pageserver does not have it. Run 'helium tenant attach' to load it from the object store"};
+      }
     }
     for (const auto& [id, state, reason] : *list) {
-      if (config.pageserver_of(id).id != pageserver.id) continue;
+      if (config.pageserver_of(id).id != pageserver.id || (id.number != 0 && !config.find_shard(id))) continue;
       problems[id] = {state == "Broken" ? "broken" : "unattached", reason};
       if (reason.empty()) problems.erase(id);
     }
   }
   for (const state::TenantConfig& tenant : config.tenants) {
-    if (!tenant.moving_to) continue;
-    problems[tenant.id] = {"moving", fmt::format("if the migration was interrupted, run 'helium tenant migrate {} --to "
-                                                 "{}' to resume it",
-                                                 to_string(tenant.id), *tenant.moving_to)};
+    for (const ShardId& id : tenant.shard_ids()) {
+      if (const std::optional<uint64_t> target = tenant.shards[id.number].moving_to)
+        problems[id] = {"moving", fmt::format("if the migration was interrupted, run '{}' to resume it",
+                                              migration_command(tenant, id.number, *target))};
+    }
   }
-  return problems;
+  std::map<TenantId, TenantProblem> first_problems;
+  for (auto& [id, problem] : problems) {
+    if (id.number != 0) problem.reason = fmt::format("shard {}: {}", id.number, problem.reason);
+    first_problems.try_emplace(id.tenant, problem);
+  }
+  return first_problems;
 }
 
 InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, const TenantId& tenant) {
@@ -220,7 +235,7 @@ Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::opti
   Error reason{.code = ErrorCode::kNotFound,
                .message = "there is no other pageserver",
                .hint = "Add one with 'helium admin pageserver add'."};
-  for (const uint64_t id : config.pageservers_by_tenant_count()) {
+  for (const uint64_t id : config.pageservers_by_shard_count()) {
     if (id == except) continue;
     const Result<ClusterIdentity> response = check_pageserver(config, id);
     if (response) return id;
@@ -229,11 +244,15 @@ Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::opti
   return fail(std::move(reason));
 }
 
-Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantId& tenant,
-                                                const state::TimelineConfig& root) {
+Status create_empty_tenant(const state::ClusterConfig& config, const TenantId& tenant) {
   const Result<json> created = call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant",
                                                {{"new_tenant_id", to_string(tenant)}});
-  if (!created && created.error().code != ErrorCode::kExists) return fail(created.error());
+  return created || created.error().code == ErrorCode::kExists ? Status() : fail(created.error());
+}
+
+Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantId& tenant,
+                                                const state::TimelineConfig& root) {
+  HELIUM_TRY(create_empty_tenant(config, tenant));
   json request{{"new_timeline_id", to_string(root.id)}, {"pg_version", root.pg_version}};
   if (root.creation->data_checksums) request["data_checksums"] = *root.creation->data_checksums;
   // Only a project of the API starts with a database and its owner.
@@ -253,7 +272,13 @@ Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, con
 }
 
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  HELIUM_ASSIGN(const json response, call_pageserver(config, "GET", timeline_path(id), nullptr, kQuickTimeout));
+  return pageserver_timeline(config, id.tenant, id.timeline);
+}
+
+Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const ShardId& shard,
+                                               const TimelineId& timeline) {
+  HELIUM_ASSIGN(const json response,
+                call_pageserver(config, "GET", timeline_path(shard, timeline), nullptr, kQuickTimeout));
   return decode_timeline(response);
 }
 

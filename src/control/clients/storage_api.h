@@ -21,6 +21,8 @@
 
 namespace helium {
 HELIUM_REQUIRED_FIELDS(TermSwitch, term, lsn)
+inline void to_json(nlohmann::json& out, const ShardId& id) { out = to_string(id); }
+inline void from_json(const nlohmann::json& in, ShardId& id) { id = parse_shard_id(in.get<std::string>()).value(); }
 }  // namespace helium
 
 namespace helium::clients {
@@ -51,7 +53,7 @@ HELIUM_FIELDS(PageserverTimeline, (timeline_id, id), (initdb_lsn, start_lsn), (a
               is_archived, state, reason)
 
 struct PageserverTenant {
-  TenantId id;
+  ShardId id;
   std::string state, reason;  // The reason is empty unless the tenant cannot be used.
 };
 HELIUM_FIELDS(PageserverTenant, id, state, reason)
@@ -69,18 +71,22 @@ struct BranchPoint {
 // empty if the pageserver was started without one.
 Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id);
 Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, const TenantId& tenant);
-// Chooses a pageserver for a tenant. Returns the responding one with the fewest tenants.
+// Chooses a pageserver for a tenant. Returns the responding one with the fewest shards.
 Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
 
-// The following functions send their request to the tenant's pageserver. Creation may be repeated, and succeeds if the
-// tenant or timeline already exists.
+// The following functions send their request to the pageserver of shard 0. Creation may be repeated, and succeeds if
+// the tenant or timeline already exists.
 
+// Creates the tenant with one shard and no timeline.
+Status create_empty_tenant(const state::ClusterConfig& config, const TenantId& tenant);
 // Creates the tenant, and its root timeline from a fresh initdb. The timeline's `creation` must be set.
 Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& config, const TenantId& tenant,
                                                 const state::TimelineConfig& root);
 Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, const TenantTimelineId& id,
                                          const BranchPoint& at);
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
+Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const ShardId& shard,
+                                               const TimelineId& timeline);
 
 // Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
 // is JSON.
@@ -126,6 +132,8 @@ struct TenantProblem {
   std::string reason;
 };
 std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfig& config);
+// Returns the `helium tenant migrate` command that moves the shard to the pageserver.
+std::string migration_command(const state::TenantConfig& tenant, uint32_t shard_number, uint64_t pageserver);
 
 struct InactiveTimelines {
   std::map<std::string, std::string> broken;
@@ -136,7 +144,7 @@ InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, co
 inline constexpr Timeout kCreateTimeout = std::chrono::seconds(120);  // The request may have to run initdb.
 inline constexpr Timeout kBulkTimeout = std::chrono::hours(6);  // For requests that read all WAL or upload all layers.
 
-// Sends the request to the pageserver of the tenant that `path` names, or to any responding pageserver if the tenant is
+// Sends the request to the pageserver of the shard that `path` names, or to any responding pageserver if the shard is
 // unknown. Returns the pageserver's own error, or kUnavailable or kTimeout with advice on what to do.
 Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, std::string_view method,
                                        const std::string& path, const nlohmann::json& body = nullptr,
@@ -154,10 +162,11 @@ inline Error add_hint(Error error, std::string_view hint) {
 Result<Lsn> lsn_field(const nlohmann::json& object, const char* name);
 uint64_t number_field(const nlohmann::json& object, const char* name);  // Returns 0 if the field is missing.
 
-inline std::string tenant_path(const TenantId& id) { return "/v1/tenant/" + to_string(id); }
-inline std::string timeline_path(const TenantTimelineId& id) {
-  return tenant_path(id.tenant) + "/timeline/" + to_string(id.timeline);
+inline std::string tenant_path(const ShardId& id) { return "/v1/tenant/" + to_string(id); }
+inline std::string timeline_path(const ShardId& shard, const TimelineId& timeline) {
+  return tenant_path(shard) + "/timeline/" + to_string(timeline);
 }
+inline std::string timeline_path(const TenantTimelineId& id) { return timeline_path(id.tenant, id.timeline); }
 
 // Sends a GET request, and returns the parsed response.
 Result<nlohmann::json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,

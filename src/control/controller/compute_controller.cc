@@ -126,10 +126,13 @@ std::vector<placement::WaitingEndpoint> ComputeController::find_waiting(const st
     const state::TimelineConfig* const timeline =
         endpoint ? cluster.config.find_timeline({endpoint->tenant, endpoint->timeline}) : nullptr;
     if (timeline == nullptr || state::node_of(cluster.config, *endpoint) != node) continue;
-    const state::PageserverConfig pageserver = cluster.config.pageserver_of(endpoint->tenant);
-    const bool has_pageserver = can_write(storage.pageservers, pageserver.id) &&
-                                reports.at(pageserver.node).store_silent_seconds < 2 &&
-                                !cluster.config.find_tenant(endpoint->tenant)->moving_to;
+    const ShardId shard = cluster.config.shard_by_number(endpoint->tenant, health.page_wait_shard);
+    const state::PageserverConfig pageserver = cluster.config.pageserver_of(shard);
+    const auto is_healthy = [&](const state::ShardConfig& each) {
+      return !each.moving_to && can_write(storage.pageservers, each.pageserver) &&
+             reports.at(cluster.config.find_pageserver(each.pageserver)->node).store_silent_seconds < 2;
+    };
+    const bool has_pageserver = std::ranges::all_of(cluster.config.find_tenant(endpoint->tenant)->shards, is_healthy);
     const auto members =
         std::ranges::count_if(timeline->members, [&](uint64_t id) { return can_write(storage.safekeepers, id); });
     // With sandboxes, the safekeepers hold commits back for a pageserver that lags.
@@ -140,7 +143,7 @@ std::vector<placement::WaitingEndpoint> ComputeController::find_waiting(const st
     });
     using std::chrono::seconds;
     // Only a primary can tell a pageserver that hangs from one that catches up.
-    waiting.push_back({name, endpoint->tenant, node, pageserver.id, seconds(health.commit_wait_seconds),
+    waiting.push_back({name, shard, node, pageserver.id, seconds(health.commit_wait_seconds),
                        seconds(endpoint->is_primary() ? health.page_wait_seconds : 0),
                        seconds(health.login_wait_seconds), has_safekeepers, has_pageserver,
                        !link_broken_at_.contains({node, pageserver.id}),

@@ -180,7 +180,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
     each.lacks_store = nodes::lacks_store_alone(cluster.config, reports, each.node);
   (void)restarts_.mark_stopping_nodes(cluster, daemons);  // The next plan repeats it.
   const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
-  const bool is_still_settled = settled_ && computes_.stuck_tenants().empty() && !plan_state_.has_changed &&
+  const bool is_still_settled = settled_ && computes_.stuck_shards().empty() && !plan_state_.has_changed &&
                                 settled_->survey == survey && settled_->policy == policy &&
                                 placement::has_stayed_healthy(*view_, daemons);
   Status first_error = is_still_settled ? Status() : place_storage(cluster, daemons, policy, survey);
@@ -201,11 +201,12 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
                                  const placement::Policy& policy, const std::shared_ptr<const Survey>& survey) {
   Records records = *plan_state_.records;
   // A state that was restored from several machines can have moves to daemons that no longer exist.
-  if (policy.is_manual) std::erase_if(records.moves, [](const auto& each) { return each.first.tenant.is_valid(); });
+  if (policy.is_manual)
+    std::erase_if(records.moves, [](const auto& each) { return each.first.shard.tenant.is_valid(); });
   std::set<TenantTimelineId> running;
   for (const state::Endpoint& each : control::running_endpoints(cluster)) running.insert({each.tenant, each.timeline});
   placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
-  std::map<TenantTimelineId, std::string> errors;
+  std::map<MoveKey, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {
     const auto job = each ? stored_jobs_.find(key_of(each->move)) : stored_jobs_.end();
     if (job == stored_jobs_.end() || job->second->move != each->move) return;
@@ -215,9 +216,9 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
         monotonic_now() - std::max({job->second->began_at, failover_finished_at_, computes_.last_failover_at()});
     errors[job->first] = job->second->error;
   };
-  for (placement::TenantView& each : view.tenants) {
+  for (placement::ShardView& each : view.shards) {
     add_attempts(each.in_progress);
-    each.is_stuck = computes_.stuck_tenants().contains(each.id);
+    each.is_stuck = computes_.stuck_shards().contains(each.id);
   }
   for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
   add_attempts(view.replacement);
@@ -228,7 +229,7 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   metrics_.count_plan();
   for (const placement::Violation& each : plan.violations)
     if (each.rule == placement::Violation::Rule::kRepeatedFailover)
-      history_.failovers.on_waiting(each.timeline.tenant, now, policy);
+      history_.failovers.on_waiting(each.shard, now, policy);
 
   Status first_error = policy.is_manual ? Status() : store_avoided_daemons(cluster, view);
   const bool has_loss = !plan.moves.empty() && plan.moves[0].kind == placement::Move::Kind::kReplaceSafekeeper;

@@ -55,7 +55,7 @@ class Controller {
     std::string error{};
     placement::Millis retry_at{}, began_at = monotonic_now();
   };
-  using RequestKey = std::tuple<placement::Move::Kind, TenantTimelineId, uint64_t, uint64_t>;
+  using RequestKey = std::tuple<placement::Move::Kind, MoveKey, uint64_t, uint64_t>;
   // Gives one task the stored state, and what has changed since its previous run.
   struct StateReader {
     // Reads the records before it refreshes the cluster. If a record names a missing timeline, that timeline has
@@ -112,7 +112,7 @@ class Controller {
 
   // Also protects the fields of each Job, and keeps a move from finishing while a plan is made. Take it before mutex_.
   Mutex jobs_mutex_;
-  std::map<TenantTimelineId, std::shared_ptr<Job>> stored_jobs_ GUARDED_BY(jobs_mutex_);
+  std::map<MoveKey, std::shared_ptr<Job>> stored_jobs_ GUARDED_BY(jobs_mutex_);
   std::map<RequestKey, std::shared_ptr<Job>> request_jobs_ GUARDED_BY(jobs_mutex_);
   placement::Millis failover_finished_at_ GUARDED_BY(jobs_mutex_){};
   placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);

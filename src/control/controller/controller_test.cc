@@ -131,7 +131,7 @@ TEST(PlacementStatus, SummarizesEachRuleAndCountsANewcomerAsNeeded) {
   TenantTimelineId id;
   for (int i = 0; i < 5; ++i) id = add_timeline(config, {1, 2, 3});
   Records records;
-  records.moves[id] = {.tenant = id.tenant, .timeline = id.timeline, .from = 1, .to = 4};
+  records.moves[id] = {.shard = id.tenant, .timeline = id.timeline, .from = 1, .to = 4};
   const placement::ClusterView view = build_view(config, records, view_daemons(config, records, {}), {}, {});
   const placement::PlacementStatus status = describe_placement(config, view, placement::plan(view, {}, {}, {}), {});
   ASSERT_EQ(status.violations.size(), 2u);

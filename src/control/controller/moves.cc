@@ -33,17 +33,19 @@ using MoveKind = Move::Kind;
 Status outdated_move() { return fail(ErrorCode::kExists, "the state has changed since the move was planned"); }
 
 Status remove_unused_pageserver(state::ClusterConfig& config, uint64_t id) {
-  const auto needs_it = [&](const state::TenantConfig& each) { return each.pageserver == id || each.moving_to == id; };
+  const auto needs_it = [&](const state::TenantConfig& tenant) {
+    return std::ranges::any_of(tenant.shards,
+                               [&](const auto& each) { return each.pageserver == id || each.moving_to == id; });
+  };
   if (config.pageservers.size() == 1 || std::ranges::any_of(config.tenants, needs_it)) return outdated_move();
-  for (state::TenantConfig& tenant : config.tenants.change_all()) tenant.left_at.erase(id);
-  std::erase_if(config.pageservers, [&](const state::PageserverConfig& each) { return each.id == id; });
+  config.remove_pageserver(id);
   return {};
 }
 
 Status apply_to_state(state::Cluster& cluster, const Move& move) {
   state::ClusterConfig& config = cluster.config;
-  const state::TenantConfig* tenant = config.find_tenant(move.tenant);
-  if (move.tenant.is_valid() && tenant == nullptr) return outdated_move();
+  const state::ShardConfig* shard = config.find_shard(move.shard);
+  if (move.shard.tenant.is_valid() && shard == nullptr) return outdated_move();
   switch (move.kind) {
     case MoveKind::kAddSafekeeper: return control::add_safekeeper_to_node(config, move.to);
     case MoveKind::kRetireSafekeeper:
@@ -52,9 +54,9 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
       return {};
     case MoveKind::kRemovePageserver: return remove_unused_pageserver(config, move.from);
     case MoveKind::kFinishFilling: return stage_filled_pageserver(cluster, move.to);
-    case MoveKind::kSetSecondary: stage_secondary(cluster, move.tenant, move.to); return {};
+    case MoveKind::kSetSecondary: stage_secondary(cluster, move.shard, move.to); return {};
     case MoveKind::kMigrate:
-      if (tenant->pageserver != move.from || tenant->moving_to) return outdated_move();
+      if (shard->pageserver != move.from || shard->moving_to) return outdated_move();
       break;
     case MoveKind::kFailOver:
       // A pageserver that has failed is no longer new, so it takes no tenants back.
@@ -65,7 +67,7 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
       if (config.find_safekeeper(move.from)->role != state::SafekeeperRole::kActive) return outdated_move();
       break;
     default:
-      if (config.find_timeline(key_of(move)) == nullptr) return outdated_move();
+      if (config.find_timeline(move.timeline_id()) == nullptr) return outdated_move();
   }
   stage_move(cluster, move);
   return {};
@@ -86,8 +88,8 @@ Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move
     if (!sleep_unless_stopped(stop, std::chrono::seconds(5))) break;
   }
   Result<wire::Membership> changed = control::change_member(
-      cluster, {key_of(move), move.from, move.to}, move.is_abort, [](const std::string&) {}, stop);
-  if (!changed && changed.error().code == ErrorCode::kTimeout) (void)hold_election_if_idle(cluster, key_of(move));
+      cluster, {move.timeline_id(), move.from, move.to}, move.is_abort, [](const std::string&) {}, stop);
+  if (!changed && changed.error().code == ErrorCode::kTimeout) (void)hold_election_if_idle(cluster, move.timeline_id());
   return changed;
 }
 
@@ -106,13 +108,13 @@ Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const 
   // To a former leader, a member that its successor has added looks stale.
   HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));
   const state::ClusterConfig& config = cluster.config;
-  const state::TimelineConfig* timeline = config.find_timeline(key_of(move));
+  const state::TimelineConfig* timeline = config.find_timeline(move.timeline_id());
   if (timeline == nullptr || std::ranges::count(timeline->members, move.from) > 0) return {};
   // The newcomer of an aborted change may be the only one that has seen that change's generation.
   const uint32_t generation = std::max(survey.generation, survey.other_copies.at(move.from));
-  const Result<std::string> response =
-      http::expect_ok(http::request(config.direct_address(*config.find_safekeeper(move.from)).http(), "DELETE",
-                                    fmt::format("{}?generation={}", clients::timeline_path(key_of(move)), generation)));
+  const Result<std::string> response = http::expect_ok(
+      http::request(config.direct_address(*config.find_safekeeper(move.from)).http(), "DELETE",
+                    fmt::format("{}?generation={}", clients::timeline_path(move.timeline_id()), generation)));
   return response || response.error().code == ErrorCode::kNotFound ? Status() : fail(response.error());
 }
 
@@ -124,8 +126,8 @@ Status commit_moves(state::Cluster& cluster, const std::vector<Move>& moves) {
     return {};
   };
   const Move& move = moves.front();
-  HELIUM_TRY(move.tenant.is_valid() ? cluster.update(moves.size() == 1 ? move.tenant : TenantId(), apply)
-                                    : cluster.update(apply));
+  HELIUM_TRY(move.shard.tenant.is_valid() ? cluster.update(moves.size() == 1 ? move.shard.tenant : TenantId(), apply)
+                                          : cluster.update(apply));
   if (move.kind == MoveKind::kReplaceSafekeeper)
     log::warn("a safekeeper has lost WAL and is being replaced", {{"old", move.from}, {"new", move.to}});
   const bool changes_safekeepers = move.kind == MoveKind::kAddSafekeeper || move.kind == MoveKind::kRetireSafekeeper;
@@ -138,11 +140,11 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
   switch (move.kind) {
     case MoveKind::kChangeMember: return change_member(cluster, move, stop);
     case MoveKind::kReplaceSafekeeper: done = continue_replacement(cluster, move, stop); break;
-    case MoveKind::kFailOver: done = control::fail_over_tenant(cluster, move.tenant, move.to, stop); break;
-    case MoveKind::kMigrate: done = control::migrate_tenant(cluster, move.tenant, move.to, stop); break;
-    case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, key_of(move), move.to); break;
-    case MoveKind::kRemoveCopy: done = remove_stale_copy(cluster, move, survey.at(key_of(move))); break;
-    case MoveKind::kDropTenant: done = control::drop_tenant_at(cluster, move.tenant, move.from); break;
+    case MoveKind::kFailOver: done = control::fail_over_shard(cluster, move.shard, move.to, stop); break;
+    case MoveKind::kMigrate: done = control::migrate_shard(cluster, move.shard, move.to, stop); break;
+    case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, move.timeline_id(), move.to); break;
+    case MoveKind::kRemoveCopy: done = remove_stale_copy(cluster, move, survey.at(move.timeline_id())); break;
+    case MoveKind::kDropTenant: done = control::drop_shard_at(cluster, move.shard, move.from); break;
     default: break;
   }
   HELIUM_TRY(done);
@@ -151,13 +153,13 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
 
 Status finish_move(state::Cluster& cluster, const Move& move, const std::optional<wire::Membership>& membership) {
   hit_failpoint(Failpoint::kControlDiesAt, fmt::format("after {}", kind_name(move.kind)));
-  return cluster.update(move.tenant, [&](state::ClusterConfig& config) -> Status {
-    if (state::TimelineConfig* timeline = config.find_timeline(key_of(move)); timeline != nullptr && membership) {
+  return cluster.update(move.shard.tenant, [&](state::ClusterConfig& config) -> Status {
+    if (state::TimelineConfig* timeline = config.find_timeline(move.timeline_id()); timeline != nullptr && membership) {
       std::set<uint64_t> former(timeline->members.begin(), timeline->members.end());
       if (move.to != 0) former.insert(move.to);
       for (const wire::Member& member : membership->previous) former.insert(member.id);
       for (const wire::Member& member : membership->members) former.erase(member.id);
-      HELIUM_TRY(stage_former_members(cluster, key_of(move), former));
+      HELIUM_TRY(stage_former_members(cluster, move.timeline_id(), former));
       control::record_membership(*timeline, *membership);
     }
     stage_end_of_move(cluster, key_of(move));

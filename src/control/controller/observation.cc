@@ -12,7 +12,7 @@ using placement::Millis;
 using placement::Subject;
 using Copy = placement::MemberView::Copy;
 
-std::optional<placement::MoveInProgress> move_in_progress(const Records& records, const TenantTimelineId& key) {
+std::optional<placement::MoveInProgress> move_in_progress(const Records& records, const MoveKey& key) {
   const auto found = records.moves.find(key);
   return found == records.moves.end() ? std::nullopt : std::optional(placement::MoveInProgress{found->second});
 }
@@ -133,22 +133,26 @@ placement::ClusterView build_view(const state::ClusterConfig& config, const Reco
                                   placement::ClusterView view, const Survey& survey,
                                   const std::set<TenantTimelineId>& running) {
   for (const state::TenantConfig& tenant : config.tenants) {
-    const auto secondary = records.secondaries.find(tenant.id);
-    placement::TenantView& added = view.tenants.emplace_back(
-        placement::TenantView{.id = tenant.id,
-                              .pageserver = tenant.pageserver,
-                              .moving_to = tenant.moving_to.value_or(0),
-                              .secondary = secondary == records.secondaries.end() ? 0 : secondary->second,
-                              .left_at = {tenant.left_at.begin(), tenant.left_at.end()},
-                              .is_busy = tenant.project.is_purging,
-                              .in_progress = move_in_progress(records, {tenant.id, {}})});
+    bool is_busy = tenant.project.is_purging || tenant.is_splitting(), is_running = false;
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       const TenantTimelineId id{tenant.id, timeline.id};
-      added.is_busy |= timeline.creation.has_value();
-      added.is_running |= running.contains(id);
+      is_busy |= timeline.creation.has_value();
+      is_running |= running.contains(id);
       if (timeline.members.empty()) continue;
       view.timelines.push_back(view_timeline(id, timeline, records, survey));
       view.timelines.back().is_running = running.contains(id);
+    }
+    for (const ShardId& id : tenant.shard_ids()) {
+      const state::ShardConfig& shard = tenant.shards[id.number];
+      const auto secondary = records.secondaries.find(id);
+      view.shards.push_back({.id = id,
+                             .pageserver = shard.pageserver,
+                             .moving_to = shard.moving_to.value_or(0),
+                             .secondary = secondary == records.secondaries.end() ? 0 : secondary->second,
+                             .left_at = {shard.left_at.begin(), shard.left_at.end()},
+                             .is_busy = is_busy,
+                             .is_running = is_running,
+                             .in_progress = move_in_progress(records, id)});
     }
   }
   return view;

@@ -18,7 +18,7 @@ using control::load_document;
 using placement::Move;
 using IdSet = std::set<uint64_t>;
 
-// A tenant owns the documents of these kinds. Their id is that of the timeline, or else that of the tenant.
+// A tenant owns the documents of these kinds. Their id is that of the timeline, or else that of the shard.
 constexpr const char* kMoveKind = clients::kPlacementMoveKind;
 constexpr const char* kFormerMembersKind = "former_members";
 constexpr const char* kSecondaryKind = "secondary";
@@ -29,8 +29,9 @@ constexpr const char* kFilledId = "filled_pageservers";
 constexpr const char* kKindNames[] = {"change_member",  "replace_safekeeper", "fail_over",         "migrate",
                                       "set_secondary",  "add_safekeeper",     "retire_safekeeper", "remove_pageserver",
                                       "finish_filling", "create_copy",        "remove_copy",       "drop_tenant"};
-constexpr const char* kReasonNames[] = {"",      "lost",          "removed",  "down",  "too_few", "called_off",
-                                        "stuck", "target_failed", "draining", "zones", "surplus", "balance"};
+constexpr const char* kReasonNames[] = {"",           "lost",    "removed",       "down",     "too_few",
+                                        "called_off", "stuck",   "target_failed", "draining", "zones",
+                                        "surplus",    "balance", "spread"};
 
 struct StoredMove {
   std::string kind, reason;
@@ -39,22 +40,24 @@ struct StoredMove {
 };
 HELIUM_REQUIRED_FIELDS(StoredMove, kind, reason, from, to, is_abort)
 
-state::Document owned_document(const char* kind, const TenantTimelineId& key, std::string body) {
-  if (!key.tenant.is_valid()) return {kind, "cluster", "", std::move(body)};
-  return {kind, key.timeline.is_valid() ? to_string(key.timeline) : to_string(key.tenant), to_string(key.tenant),
+state::Document owned_document(const char* kind, const MoveKey& key, std::string body) {
+  if (!key.shard.tenant.is_valid()) return {kind, "cluster", "", std::move(body)};
+  return {kind, key.timeline.is_valid() ? to_string(key.timeline) : to_string(key.shard), to_string(key.shard.tenant),
           std::move(body)};
 }
 
 template <typename Body>
-Result<std::map<TenantTimelineId, Body>> load_owned(const state::Cluster& cluster, const char* kind) {
+Result<std::map<MoveKey, Body>> load_owned(const state::Cluster& cluster, const char* kind) {
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kind));
-  std::map<TenantTimelineId, Body> bodies;
+  std::map<MoveKey, Body> bodies;
   for (const state::Document& document : documents) {
-    TenantTimelineId key;
+    MoveKey key;
     if (!document.owner.empty()) {
-      HELIUM_ASSIGN(key.tenant, parse_tenant_id(document.owner));
+      HELIUM_ASSIGN(key.shard.tenant, parse_tenant_id(document.owner));
     }
-    if (key.tenant.is_valid() && document.id != document.owner) {
+    if (key.shard.tenant.is_valid() && document.id.starts_with(document.owner)) {
+      HELIUM_ASSIGN(key.shard, parse_shard_id(document.id));
+    } else if (key.shard.tenant.is_valid()) {
       HELIUM_ASSIGN(key.timeline, parse_timeline_id(document.id));
     }
     HELIUM_ASSIGN(bodies[key], decode_document<Body>(kind, document.body));
@@ -62,14 +65,14 @@ Result<std::map<TenantTimelineId, Body>> load_owned(const state::Cluster& cluste
   return bodies;
 }
 
-Result<Move> decode_move(const TenantTimelineId& key, const StoredMove& stored) {
+Result<Move> decode_move(const MoveKey& key, const StoredMove& stored) {
   const auto* kind = std::ranges::find(kKindNames, stored.kind);
   const auto* reason = std::ranges::find(kReasonNames, stored.reason);
   if (kind == std::end(kKindNames))
     return fail(ErrorCode::kCorrupt, fmt::format("a stored move has the unknown kind '{}'", stored.kind));
   return Move{static_cast<Move::Kind>(kind - kKindNames),
               reason == std::end(kReasonNames) ? Move::Reason::kNone : static_cast<Move::Reason>(reason - kReasonNames),
-              key.tenant,
+              key.shard,
               key.timeline,
               stored.from,
               stored.to,
@@ -96,7 +99,7 @@ Result<Records> load_records(const state::Cluster& cluster) {
   HELIUM_ASSIGN(records.filled_pageservers, load_document<IdSet>(cluster, kPlacementKind, kFilledId));
   HELIUM_ASSIGN(records.former_members, load_owned<std::vector<uint64_t>>(cluster, kFormerMembersKind));
   HELIUM_ASSIGN(const auto secondaries, load_owned<uint64_t>(cluster, kSecondaryKind));
-  for (const auto& [key, pageserver] : secondaries) records.secondaries[key.tenant] = pageserver;
+  for (const auto& [key, pageserver] : secondaries) records.secondaries[key.shard] = pageserver;
   HELIUM_ASSIGN(const auto moves, load_owned<StoredMove>(cluster, kMoveKind));
   for (const auto& [key, stored] : moves) {
     HELIUM_ASSIGN(records.moves[key], decode_move(key, stored));
@@ -121,12 +124,12 @@ void stage_move(state::Cluster& cluster, const Move& move) {
   cluster.stage(owned_document(kMoveKind, key_of(move), json_text(stored)));
 }
 
-void stage_end_of_move(state::Cluster& cluster, const TenantTimelineId& key) {
+void stage_end_of_move(state::Cluster& cluster, const MoveKey& key) {
   cluster.stage(owned_document(kMoveKind, key, ""));
 }
 
-void stage_secondary(state::Cluster& cluster, const TenantId& tenant, uint64_t pageserver) {
-  cluster.stage(owned_document(kSecondaryKind, {tenant, {}}, pageserver == 0 ? "" : std::to_string(pageserver)));
+void stage_secondary(state::Cluster& cluster, const ShardId& shard, uint64_t pageserver) {
+  cluster.stage(owned_document(kSecondaryKind, shard, pageserver == 0 ? "" : std::to_string(pageserver)));
 }
 
 Status stage_filled_pageserver(state::Cluster& cluster, uint64_t pageserver) {
@@ -144,12 +147,14 @@ Status stage_former_members(state::Cluster& cluster, const TenantTimelineId& id,
 
 Status remove_outdated_records(state::Cluster& cluster, const Records& records) {
   std::vector<state::Document> removals;
-  const auto remove_if_gone = [&](const char* kind, const TenantTimelineId& key) {
-    if (key.timeline.is_valid() && cluster.config.find_timeline(key) == nullptr)
+  const auto remove_if_gone = [&](const char* kind, const MoveKey& key) {
+    if (key.timeline.is_valid() ? !cluster.config.find_timeline(key.timeline_id())
+                                : key.shard.number != 0 && !cluster.config.find_shard(key.shard))
       removals.push_back(owned_document(kind, key, ""));
   };
   for (const auto& [key, members] : records.former_members) remove_if_gone(kFormerMembersKind, key);
   for (const auto& [key, move] : records.moves) remove_if_gone(kMoveKind, key);
+  for (const auto& [shard, pageserver] : records.secondaries) remove_if_gone(kSecondaryKind, shard);
   return removals.empty() ? Status() : cluster.state().put(removals);
 }
 

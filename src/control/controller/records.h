@@ -22,13 +22,24 @@ struct Settings {
 Result<Settings> load_settings(const state::Cluster& cluster);
 state::Document settings_document(const Settings& settings);
 
+// Names the object of a move. That of a shard's move has no timeline, and that of a safekeeper's replacement is empty.
+struct MoveKey {
+  MoveKey(const TenantTimelineId& id = {}) : shard(id.tenant), timeline(id.timeline) {}
+  MoveKey(const ShardId& shard_id, const TimelineId& timeline_id = {}) : shard(shard_id), timeline(timeline_id) {}
+  friend auto operator<=>(const MoveKey&, const MoveKey&) = default;
+
+  TenantTimelineId timeline_id() const { return {shard.tenant, timeline}; }
+
+  ShardId shard;
+  TimelineId timeline;
+};
+
 struct Records {
   Settings settings;
   std::set<uint64_t> filled_pageservers;  // The pageservers that are no longer new.
-  std::map<TenantTimelineId, std::vector<uint64_t>> former_members;
-  std::map<TenantId, uint64_t> secondaries;
-  // The key of a tenant's move has no timeline, and that of a safekeeper's replacement is empty.
-  std::map<TenantTimelineId, placement::Move> moves;
+  std::map<MoveKey, std::vector<uint64_t>> former_members;
+  std::map<ShardId, uint64_t> secondaries;
+  std::map<MoveKey, placement::Move> moves;
 };
 Result<Records> load_records(const state::Cluster& cluster);
 
@@ -43,18 +54,18 @@ class RecordsCache {
   std::shared_ptr<const Records> records_;
 };
 
-inline TenantTimelineId key_of(const placement::Move& move) { return {move.tenant, move.timeline}; }
+inline MoveKey key_of(const placement::Move& move) { return {move.shard, move.timeline}; }
 const char* kind_name(placement::Move::Kind kind);
 const char* reason_name(placement::Move::Reason reason);
 
 // The following functions queue documents. Call them within Cluster::update().
 void stage_move(state::Cluster& cluster, const placement::Move& move);
-void stage_end_of_move(state::Cluster& cluster, const TenantTimelineId& key);
-void stage_secondary(state::Cluster& cluster, const TenantId& tenant, uint64_t pageserver);
+void stage_end_of_move(state::Cluster& cluster, const MoveKey& key);
+void stage_secondary(state::Cluster& cluster, const ShardId& shard, uint64_t pageserver);
 Status stage_filled_pageserver(state::Cluster& cluster, uint64_t pageserver);
 Status stage_former_members(state::Cluster& cluster, const TenantTimelineId& id, const std::set<uint64_t>& added);
 
-// Removes the documents of timelines that no longer exist. Those of a tenant are deleted together with it.
+// Removes the documents of timelines and shards that no longer exist. Those of a tenant are deleted together with it.
 Status remove_outdated_records(state::Cluster& cluster, const Records& records);
 
 }  // namespace helium::controller

@@ -65,23 +65,28 @@ std::string name_pageserver(const state::ClusterConfig& config, uint64_t id) {
   return fmt::format("pageserver {} ({})", id, name_node(config, found ? found->node : 0));
 }
 
-// Names a project, or one of its branches.
-std::string name_object(const state::ClusterConfig& config, const TenantTimelineId& id) {
+// Names a project, or one of its branches or shards.
+std::string name_object(const state::ClusterConfig& config, const MoveKey& key) {
+  const TenantTimelineId id = key.timeline_id();
   const std::string project = fmt::format("project '{}'", clients::project_label(config, id.tenant));
+  const state::TenantConfig* tenant = config.find_tenant(id.tenant);
+  if (!id.timeline.is_valid() && tenant != nullptr && tenant->shards.size() > 1)
+    return fmt::format("shard {} of {}", key.shard.number, project);
   const state::TimelineConfig* timeline = config.find_timeline(id);
   return timeline == nullptr ? project : fmt::format("branch '{}' of {}", timeline->branch_name, project);
 }
 
 std::string name_violator(const state::ClusterConfig& config, const placement::Violation& violation) {
+  const MoveKey key = violation.shard.tenant.is_valid() ? MoveKey(violation.shard) : violation.timeline;
   switch (violation.rule) {
     case Rule::kNodeDown:
     case Rule::kWrongClock: return name_node(config, violation.id);
     case Rule::kSafekeeperDown: return name_safekeeper(config, violation.id);
     case Rule::kPageserverDown: return name_pageserver(config, violation.id);
-    case Rule::kDrainBlocked: return name_object(config, violation.timeline) + " on " + name_node(config, violation.id);
+    case Rule::kDrainBlocked: return name_object(config, key) + " on " + name_node(config, violation.id);
     case Rule::kMassFailure:
     case Rule::kPaused: return "";
-    default: return name_object(config, violation.timeline);
+    default: return name_object(config, key);
   }
 }
 
@@ -93,11 +98,11 @@ std::vector<placement::NodePlacement> describe_nodes(const state::ClusterConfig&
     for (const placement::MemberView& member : timeline.members) ++timelines[member.id];
     if (timeline.in_progress) moving_safekeepers.insert(timeline.in_progress->move.to);
   }
-  for (const placement::TenantView& tenant : view.tenants) {
-    ++tenants[tenant.pageserver];
-    if (tenant.secondary != tenant.pageserver) ++secondaries[tenant.secondary];
-    moving_pageservers.insert({tenant.moving_to, tenant.destination()});
-    if (tenant.in_progress) moving_pageservers.insert(tenant.in_progress->move.from);
+  for (const placement::ShardView& shard : view.shards) {
+    ++tenants[shard.pageserver];
+    if (shard.secondary != shard.pageserver) ++secondaries[shard.secondary];
+    moving_pageservers.insert({shard.moving_to, shard.destination()});
+    if (shard.in_progress) moving_pageservers.insert(shard.in_progress->move.from);
   }
   std::vector<placement::NodePlacement> nodes;
   for (const placement::NodeView& each : view.nodes) {
@@ -161,6 +166,7 @@ const char* explain_reason(placement::Move::Reason reason) {
     case kZones: return ", to use more zones";
     case kSurplus: return ", because the old one will be retired";
     case kBalance: return ", to balance the load";
+    case kSpread: return ", to spread the shards of the project";
     case kNone: break;
   }
   return "";
@@ -220,7 +226,7 @@ std::string describe_move(const state::ClusterConfig& config, const placement::M
 
 placement::PlacementStatus describe_placement(const state::ClusterConfig& config, const placement::ClusterView& view,
                                               const placement::Plan& plan,
-                                              const std::map<TenantTimelineId, std::string>& errors) {
+                                              const std::map<MoveKey, std::string>& errors) {
   placement::PlacementStatus status{.nodes = describe_nodes(config, view)};
   std::vector<placement::Violation> violations = plan.violations;
   std::ranges::stable_sort(violations, {}, &placement::Violation::rule);
@@ -233,11 +239,11 @@ placement::PlacementStatus describe_placement(const state::ClusterConfig& config
   const auto add = [&](const std::optional<placement::MoveInProgress>& each) {
     if (!each) return;
     const placement::Move& move = each->move;
-    status.moves.push_back({kind_name(move.kind), to_string(move.tenant),
+    status.moves.push_back({kind_name(move.kind), to_string(move.shard.tenant),
                             move.timeline.is_valid() ? to_string(move.timeline) : "", move.from, move.to,
                             describe_move(config, move), errors.contains(key_of(move)) ? errors.at(key_of(move)) : ""});
   };
-  for (const placement::TenantView& tenant : view.tenants) add(tenant.in_progress);
+  for (const placement::ShardView& shard : view.shards) add(shard.in_progress);
   for (const placement::TimelineView& timeline : view.timelines) add(timeline.in_progress);
   add(view.replacement);
   status.is_settled = status.moves.empty() && plan.moves.empty() && is_everything_known(view);

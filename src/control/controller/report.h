@@ -25,7 +25,7 @@ std::string describe_move(const state::ClusterConfig& config, const placement::M
 // `errors` has the last error of each stored move that has failed. The caller sets the revision.
 placement::PlacementStatus describe_placement(const state::ClusterConfig& config, const placement::ClusterView& view,
                                               const placement::Plan& plan,
-                                              const std::map<TenantTimelineId, std::string>& errors);
+                                              const std::map<MoveKey, std::string>& errors);
 
 // The metrics of docs/reference/metrics.md. The class is thread safe, but only one thread may call publish().
 class PlacementMetrics {

@@ -38,7 +38,7 @@ void add_counted(std::vector<std::string>& texts, std::string_view text, size_t 
 void check_pageserver_may_stop(const RestartFacts& facts, state::NodeId id, node::RestartResponse& response) {
   const std::set<uint64_t> own = daemons_on_node(facts.view.pageservers, id);
   size_t tenants = 0;
-  for (const placement::TenantView& each : facts.view.tenants) {
+  for (const placement::ShardView& each : facts.view.shards) {
     tenants += own.contains(each.pageserver) || own.contains(each.moving_to) || own.contains(each.destination()) ||
                (each.in_progress && own.contains(each.in_progress->move.from));
   }

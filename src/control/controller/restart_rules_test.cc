@@ -15,7 +15,7 @@ class RestartRules : public testing::Test {
   RestartRules() {
     const placement::Health up{.state = placement::Health::State::kUp};
     view.timelines.push_back({.id = {random_id<TenantId>(), random_id<TimelineId>()}});
-    view.tenants.push_back({.id = view.timelines[0].id.tenant, .pageserver = 2, .secondary = 1});
+    view.shards.push_back({.id = view.timelines[0].id.tenant, .pageserver = 2, .secondary = 1});
     for (uint32_t id = 1; id <= 3; ++id) {
       config.nodes.push_back({.id = id, .name = fmt::format("n{}", id), .roles = state::all_node_roles()});
       view.nodes.push_back({.id = id, .zone = id, .health = up, .is_stopping = id == 1});
@@ -64,14 +64,14 @@ TEST_F(RestartRules, AControlNodeWaitsForAMajorityAndAnotherLeader) {
 TEST_F(RestartRules, TooFewNodesGiveWarningsInsteadOfAWait) {
   config.nodes.resize(1);
   view.safekeepers.resize(1);
-  view.tenants[0].pageserver = facts.leader = facts.running_endpoints[1] = 1;
+  view.shards[0].pageserver = facts.leader = facts.running_endpoints[1] = 1;
   EXPECT_EQ(stop_blockers(), "");
   EXPECT_THAT(check_may_stop(facts, config.nodes[0]).warnings, testing::SizeIs(4));
 }
 
 TEST_F(RestartRules, TenantsLeaveAlsoToANodeThatHasJustReturnedAndTimelinesStay) {
-  view.tenants[0].pageserver = 1;
-  view.tenants[0].secondary = 3;
+  view.shards[0].pageserver = 1;
+  view.shards[0].secondary = 3;
   view.pageservers[1].health.is_held_back = view.pageservers[2].health.is_held_back = true;
   EXPECT_THAT(stop_blockers(), testing::HasSubstr("another pageserver: 1"));
   const std::vector<placement::Move> moves = placement::plan(view, {}, {}, {}).moves;
@@ -79,8 +79,8 @@ TEST_F(RestartRules, TenantsLeaveAlsoToANodeThatHasJustReturnedAndTimelinesStay)
   EXPECT_EQ(moves[0].kind, placement::Move::Kind::kMigrate);
   EXPECT_EQ(moves[0].to, 3u);
   // The source serves the computes until the move has finished.
-  view.tenants[0].pageserver = 3;
-  view.tenants[0].in_progress = {moves[0]};
+  view.shards[0].pageserver = 3;
+  view.shards[0].in_progress = {moves[0]};
   EXPECT_THAT(stop_blockers(), testing::HasSubstr("another pageserver: 1"));
 }
 

@@ -19,40 +19,39 @@ void note_error(Status& first_error, const Status& status) {
 }
 
 Status configure_secondaries_at(const state::ClusterConfig& config, const Records& records, uint64_t pageserver) {
-  std::set<TenantId> wanted, wanted_heat_maps;
+  std::set<ShardId> wanted, wanted_heat_maps;
   for (const auto& [id, secondary] : records.secondaries) {
-    const state::TenantConfig* tenant = config.find_tenant(id);
-    if (tenant == nullptr || tenant->pageserver == secondary) continue;
+    const state::ShardConfig* shard = config.find_shard(id);
+    if (shard == nullptr || shard->pageserver == secondary) continue;
     if (secondary == pageserver) wanted.insert(id);
-    if (tenant->pageserver == pageserver) wanted_heat_maps.insert(id);
+    if (shard->pageserver == pageserver) wanted_heat_maps.insert(id);
   }
   HELIUM_ASSIGN(const auto listed, clients::list_secondaries(config, pageserver));
   Status first_error;
   for (const auto& each : listed.secondaries) {
-    // A pageserver that a tenant is moving to keeps what it has downloaded.
-    const auto move = records.moves.find({each.tenant, {}});
-    if (wanted.erase(each.tenant) == 0 && (move == records.moves.end() || move->second.to != pageserver))
-      note_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
+    // A pageserver that a shard is moving to keeps what it has downloaded.
+    const auto move = records.moves.find(each.shard);
+    if (wanted.erase(each.shard) == 0 && (move == records.moves.end() || move->second.to != pageserver))
+      note_error(first_error, clients::remove_secondary(config, pageserver, each.shard));
   }
-  for (const TenantId& id : wanted) {
-    if (!records.moves.contains({id, {}})) note_error(first_error, clients::add_secondary(config, pageserver, id));
+  for (const ShardId& id : wanted) {
+    if (!records.moves.contains(id)) note_error(first_error, clients::add_secondary(config, pageserver, id));
   }
-  for (const TenantId& id : listed.heat_maps) {
+  for (const ShardId& id : listed.heat_maps) {
     if (wanted_heat_maps.erase(id) == 0)
       note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
   }
-  for (const TenantId& id : wanted_heat_maps)
+  for (const ShardId& id : wanted_heat_maps)
     note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
   return first_error;
 }
 
 // A secondary that is added again resumes the frequent reads of its heat map.
-Status report_used_tenants(const state::ClusterConfig& config, const Records& records, uint64_t pageserver,
-                           const std::set<TenantId>& used) {
-  for (const TenantId& id : used) {
-    const state::TenantConfig* const tenant = config.find_tenant(id);
-    if (tenant == nullptr || tenant->pageserver == pageserver || tenant->moving_to || records.moves.contains({id, {}}))
-      continue;
+Status report_used_shards(const state::ClusterConfig& config, const Records& records, uint64_t pageserver,
+                          const std::set<ShardId>& used) {
+  for (const ShardId& id : used) {
+    const state::ShardConfig* const shard = config.find_shard(id);
+    if (shard == nullptr || shard->pageserver == pageserver || shard->moving_to || records.moves.contains(id)) continue;
     if (records.secondaries.contains(id) && records.secondaries.at(id) == pageserver)
       HELIUM_TRY(clients::add_secondary(config, pageserver, id));
   }
@@ -61,8 +60,11 @@ Status report_used_tenants(const state::ClusterConfig& config, const Records& re
 
 }  // namespace
 
-std::set<TenantId> SecondaryOrders::take_used_tenants(const state::Cluster& cluster) {
-  for (const state::Endpoint& each : control::running_endpoints(cluster)) used_.insert(each.tenant);
+std::set<ShardId> SecondaryOrders::take_used_shards(const state::Cluster& cluster) {
+  for (const state::Endpoint& each : control::running_endpoints(cluster)) {
+    if (const state::TenantConfig* tenant = cluster.config.find_tenant(each.tenant))
+      std::ranges::copy(tenant->shard_ids(), std::inserter(used_, used_.end()));
+  }
   const auto now = std::chrono::steady_clock::now();
   if (now - use_reported_at_ < kUseReportInterval) return {};
   use_reported_at_ = now;
@@ -72,8 +74,8 @@ std::set<TenantId> SecondaryOrders::take_used_tenants(const state::Cluster& clus
 Status SecondaryOrders::send(const state::Cluster& cluster, const Records& records, bool has_state_changed,
                              const std::set<uint64_t>& pageservers) {
   std::erase_if(scans_, [&](const auto& each) { return has_state_changed || !pageservers.contains(each.first); });
-  const std::set<TenantId> used = take_used_tenants(cluster);
-  for (const TenantId& id : used) {
+  const std::set<ShardId> used = take_used_shards(cluster);
+  for (const ShardId& id : used) {
     if (records.secondaries.contains(id) && !pageservers.contains(records.secondaries.at(id))) used_.insert(id);
   }
   std::atomic<bool> has_report_failed = false;
@@ -81,7 +83,7 @@ Status SecondaryOrders::send(const state::Cluster& cluster, const Records& recor
     Status done;
     if (scan->is_due() && (done = configure_secondaries_at(cluster.config, records, pageserver)))
       scan->on_scanned(records.secondaries.size());
-    const Status reported = report_used_tenants(cluster.config, records, pageserver, used);
+    const Status reported = report_used_shards(cluster.config, records, pageserver, used);
     if (!reported) has_report_failed = true;
     note_error(done, reported);
     return done;

@@ -82,9 +82,9 @@ TimelineSurvey Surveyor::examine(const TenantTimelineId& id, const state::Timeli
 std::shared_ptr<const Survey> Surveyor::update(const state::ClusterConfig& config, const Records& records,
                                                const state::TenantScope& changed_tenants, const Listings& listings) {
   std::set<TenantTimelineId> due = take_due(config, changed_tenants, listings);
-  for (const auto& [id, move] : records.moves) {
-    due.insert(id);
-    due_again_.insert(id);
+  for (const auto& [key, move] : records.moves) {
+    due.insert(key.timeline_id());
+    due_again_.insert(key.timeline_id());
   }
   std::shared_ptr<Survey> changed;  // Other threads still read the previous survey.
   for (const TenantTimelineId& id : due) {

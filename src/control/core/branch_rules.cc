@@ -7,6 +7,7 @@
 
 #include "common/state/endpoint.h"
 #include "common/state/error_codes.h"
+#include "control/clients/storage_api.h"
 #include "common/state/names.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/store/history_timelines.h"
@@ -135,10 +136,12 @@ Status check_has_no_source(const state::TimelineConfig& timeline) {
 }
 
 Status check_not_moving(const state::TenantConfig& tenant) {
-  if (!tenant.moving_to) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
-              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id),
-                          *tenant.moving_to));
+  for (uint32_t number = 0; number < tenant.shards.size(); ++number) {
+    if (const std::optional<uint64_t> target = tenant.shards[number].moving_to)
+      return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
+                  fmt::format("Finish the migration with '{}'.", clients::migration_command(tenant, number, *target)));
+  }
+  return {};
 }
 
 Status check_may_have_children(const state::TimelineConfig& timeline) {
@@ -326,7 +329,7 @@ void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, c
 }
 
 std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {
-  if (tenant.moving_to) return {};
+  if (tenant.is_moving()) return {};
   // The client must be able to read why the first copy of a source has failed.
   if (tenant.timelines.size() == 1 && tenant.timelines.front().branch.has_source &&
       tenant.timelines.front().branch.is_purging && now.at - tenant.project.deleted.at < 30'000)
@@ -349,7 +352,7 @@ std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, stat
 
 std::vector<TimelineId> due_promotions(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {
   std::vector<TimelineId> due;
-  if (tenant.moving_to || tenant.project.deleted) return due;
+  if (tenant.is_moving() || tenant.is_splitting() || tenant.project.deleted) return due;
   for (const state::TimelineConfig& each : tenant.timelines) {
     if (!is_purge_due(each.branch, now, recovery_ms)) continue;
     if (const state::TimelineConfig* restored = branch_to_promote_for_purge(tenant, each)) due.push_back(restored->id);

@@ -172,8 +172,11 @@ void add_progress_findings(const state::ClusterConfig& config, const state::Endp
   if (health.commit_wait_seconds >= kWaitSecondsMin)
     add("commits_wait", fmt::format("a commit has waited for {} s", health.commit_wait_seconds));
   if (health.page_wait_seconds >= kWaitSecondsMin)
-    add("reads_wait", fmt::format("a read has waited {} s for the pageserver on node '{}'", health.page_wait_seconds,
-                                  name_of_node(config, config.pageserver_of(endpoint.tenant).node)));
+    add("reads_wait",
+        fmt::format(
+            "a read has waited {} s for the pageserver on node '{}'", health.page_wait_seconds,
+            name_of_node(config,
+                         config.pageserver_of(config.shard_by_number(endpoint.tenant, health.page_wait_shard)).node)));
   if (health.login_wait_seconds >= kWaitSecondsMin)
     add("logins_wait", fmt::format("PostgreSQL has hung or crashed repeatedly for {} s", health.login_wait_seconds));
   if (health.failing_subscriptions > 0)

@@ -70,8 +70,11 @@ std::map<std::string, std::vector<std::string>> find_stranded_endpoints(const st
     require(fmt::format("has PostgreSQL {} with '{}'", compute.pg_version, compute.platform),
             [&](const auto& node) { return placement::is_compatible(node, compute); });
     require("reaches its pageserver", [&](const auto& node) {
-      return compute.pageserver_zone == zone ||
-             !reports.at(node.id).unreachable.contains(fmt::format("pageserver-{}", compute.pageserver));
+      return std::ranges::all_of(compute.pageservers, [&](uint64_t id) {
+        const state::NodeConfig* const storage = config.find_node(config.find_pageserver(id)->node);
+        return (storage != nullptr && storage->zone == zone) ||
+               !reports.at(node.id).unreachable.contains(fmt::format("pageserver-{}", id));
+      });
     });
     require("has enough capacity", [&](const auto& node) {
       return !input.free_units.contains(node.id) || input.free_units[node.id] >= units;

@@ -9,30 +9,30 @@
 #include <optional>
 #include <vector>
 
-#include "common/base/ids.h"
+#include "common/base/shard_id.h"
 #include "control/placement/detector.h"
 
 namespace helium::placement {
 
 struct Move {
   enum class Kind {
-    // These moves are stored before they begin, and removed when they have finished. A timeline or a tenant has at most
+    // These moves are stored before they begin, and removed when they have finished. A timeline or a shard has at most
     // one, so a new one supersedes the previous one.
     kChangeMember,  // Replaces safekeeper `from` of the timeline with `to`. Without `from`, it only adds a member.
     // Replaces safekeeper `from` with `to` in all timelines, and retires it. It adds `to` if that does not exist.
     kReplaceSafekeeper,
-    kFailOver,  // Attaches the tenant at pageserver `to`, without a request to `from`.
-    kMigrate,   // Moves the tenant from pageserver `from`, which serves it until `to` has caught up.
+    kFailOver,  // Attaches the shard at pageserver `to`, without a request to `from`.
+    kMigrate,   // Moves the shard from pageserver `from`, which serves it until `to` has caught up.
     // These moves only change the stored state.
-    kSetSecondary,      // Makes pageserver `to` the tenant's secondary.
+    kSetSecondary,      // Makes pageserver `to` the shard's secondary.
     kAddSafekeeper,     // Adds a safekeeper with a new id on node `to`.
     kRetireSafekeeper,  // Retires safekeeper `from`.
     kRemovePageserver,  // Removes pageserver `from`, whose node has left the cluster.
-    kFinishFilling,     // Records that the new pageserver `to` has its share of the tenants.
+    kFinishFilling,     // Records that the new pageserver `to` has its share of the shards.
     // These moves are requests that can be repeated. plan() returns them until their effect is visible.
     kCreateCopy,  // Creates the timeline on its member `to`, which has never had it.
     kRemoveCopy,  // Deletes the timeline on its former member `from`.
-    kDropTenant,  // Makes pageserver `from` give up a tenant that has moved away.
+    kDropTenant,  // Makes pageserver `from` give up a shard that has moved away.
   };
   // The reasons before kZones are urgent, and the others are gradual.
   enum class Reason {
@@ -47,18 +47,20 @@ struct Move {
     kDraining,
     kZones,
     kSurplus,
-    kBalance
+    kBalance,
+    kSpread
   };
 
   Kind kind = Kind::kChangeMember;
   Reason reason = Reason::kNone;
-  TenantId tenant{};
+  ShardId shard{};  // For a move of a timeline, this is shard 0 of its tenant.
   TimelineId timeline{};
   uint64_t from = 0, to = 0;
   // For kChangeMember: undo an unfinished change, and store the members that the safekeepers then report.
   bool is_abort = false;
   friend bool operator==(const Move&, const Move&) = default;
 
+  TenantTimelineId timeline_id() const { return {shard.tenant, timeline}; }
   bool is_stored() const { return kind <= Kind::kMigrate; }
   bool is_request() const { return kind >= Kind::kCreateCopy; }
   bool is_gradual() const { return reason >= Reason::kZones; }
@@ -75,7 +77,7 @@ struct NodeView {
   uint32_t zone = 0;  // Nodes of one zone have the same number.
   bool is_draining = false;
   Health health{};
-  // True if the node is about to restart. Its tenants and running computes move away as in a drain, also to nodes that
+  // True if the node is about to restart. Its shards and running computes move away as in a drain, also to nodes that
   // have only just returned. Its timelines and secondaries stay.
   bool is_stopping = false;
   friend bool operator==(const NodeView&, const NodeView&) = default;
@@ -87,7 +89,7 @@ struct DaemonView {
   uint64_t node = 0;
   Health health{};
   bool is_spare = false;     // A safekeeper that gets no timelines.
-  bool is_filling = false;   // A new pageserver, which takes tenants from others until it has its share.
+  bool is_filling = false;   // A new pageserver, which takes shards from others until it has its share.
   bool lacks_store = false;  // Its node reports that, so it is no sign of a fault in the control node's network.
   friend bool operator==(const DaemonView&, const DaemonView&) = default;
 };
@@ -118,17 +120,17 @@ struct TimelineView {
   bool has_member(uint64_t safekeeper) const { return std::ranges::count(members, safekeeper, &MemberView::id) > 0; }
 };
 
-struct TenantView {
-  TenantId id;
+struct ShardView {
+  ShardId id;
   uint64_t pageserver = 0, moving_to = 0, secondary = 0;
   std::vector<uint64_t> left_at{};  // The pageservers that may still hold it from earlier.
-  bool is_busy = false;             // True while it is being created or deleted. Only a failure moves it then.
+  bool is_busy = false;             // True while it is being created, split or deleted. Only a failure moves it then.
   bool is_running = false;
   std::optional<MoveInProgress> in_progress{};
 
   bool is_stuck = false;  // See Stalls.
 
-  // Returns the pageserver that has the tenant when the current move has finished.
+  // Returns the pageserver that has the shard when the current move has finished.
   uint64_t destination() const { return in_progress ? in_progress->move.to : moving_to != 0 ? moving_to : pageserver; }
 };
 
@@ -136,9 +138,9 @@ struct ClusterView {
   std::vector<NodeView> nodes;
   std::vector<DaemonView> safekeepers, pageservers;  // Sorted by id.
   std::vector<TimelineView> timelines;               // Only those that have members.
-  std::vector<TenantView> tenants;
-  uint64_t next_safekeeper_id = 1;              // Higher than the ids of all safekeepers, including retired ones.
-  std::optional<MoveInProgress> replacement{};  // Only one kReplaceSafekeeper runs at a time.
+  std::vector<ShardView> shards;                     // The shards of a tenant are adjacent, and sorted by number.
+  uint64_t next_safekeeper_id = 1;                   // Higher than the ids of all safekeepers, including retired ones.
+  std::optional<MoveInProgress> replacement{};       // Only one kReplaceSafekeeper runs at a time.
 };
 
 }  // namespace helium::placement

@@ -66,6 +66,7 @@ enum class Planted {
   kKeepsStaleTenants,
   kKeepsStaleCopies,
   kFormerOwnerReturnsNotFound,
+  kDoesNotSpread,
   kCount
 };
 
@@ -94,6 +95,7 @@ class Schedule {
   using Reason = Move::Reason;
   using Copy = MemberView::Copy;
   static constexpr size_t kNodesMax = 5, kTimelines = 3, kTenants = 4;
+  static constexpr uint32_t kNewShards = 3;  // A split adds them to the last tenant.
   static constexpr Millis kLongAgo = -1000s;
 
  public:
@@ -105,6 +107,7 @@ class Schedule {
     set_up();
     for (int step = 0; step < 28 && error_.empty(); ++step) {
       if (one_in(2)) inject_fault();
+      if (one_in(20)) split_or_cancel();
       tick(1s);
     }
     // A node that is down for good stays down. All other faults end.
@@ -161,7 +164,7 @@ class Schedule {
     join();
     for (int extra = 0; extra < 2; ++extra) add_safekeeper(1);
     for (uint8_t i = 0; i < kTenants; ++i) {
-      cluster_.tenants.push_back({.id = TenantId{{static_cast<uint8_t>(i + 1)}}, .pageserver = 1, .is_running = i > 1});
+      cluster_.shards.push_back({.id = TenantId{{static_cast<uint8_t>(i + 1)}}, .pageserver = 1, .is_running = i > 1});
       claims_[i] = {.owner = 1, .held_by = bit(1)};
     }
     for (uint64_t count = below(kNodesMax); count > 0; --count) join();
@@ -170,7 +173,7 @@ class Schedule {
       const IdSet members = cluster_.nodes.size() >= 3 && !one_in(3) ? bit(3) | bit(4) | bit(5) : 0b1110;
       const IdSet confirmed = one_in(4) ? members & (members - 1) : members;
       wals_[i] = {.members = members, .copies = confirmed, .confirmed = confirmed};
-      cluster_.timelines.push_back({.id = {cluster_.tenants[i].id, TimelineId{{1}}}, .is_running = i > 1});
+      cluster_.timelines.push_back({.id = {cluster_.shards[i].id.tenant, TimelineId{{1}}}, .is_running = i > 1});
       store_members(i);
     }
   }
@@ -239,7 +242,7 @@ class Schedule {
           machine.wrong_clock_until = node == 1 ? Millis() : until;
         break;
       case 6:
-      case 7: pageserver_down_until_[cluster_.tenants[below(2)].pageserver] = now_ + 5s; break;
+      case 7: pageserver_down_until_[cluster_.shards[below(2)].pageserver] = now_ + 5s; break;
       case 8:
         if (last_node_ < kNodesMax) join();
         break;
@@ -267,6 +270,17 @@ class Schedule {
         was_paused_ = true;
         for (Machine& each : machines_)
           each.cut_off_until = std::max(each.cut_off_until, now_ + Millis(1000 * below(3)));
+    }
+  }
+
+  // The new shards begin on one pageserver, as if no other had responded. Their ids differ from those of a canceled
+  // split.
+  void split_or_cancel() {
+    if (cluster_.shards.size() > kTenants) return cluster_.shards.resize(kTenants);
+    ++splits_;
+    for (uint32_t number = 1; number <= kNewShards; ++number) {
+      claims_[cluster_.shards.size()] = {.owner = 1, .held_by = bit(1)};
+      cluster_.shards.push_back({.id = {cluster_.shards.back().id.tenant, number, splits_}, .pageserver = 1});
     }
   }
 
@@ -298,7 +312,7 @@ class Schedule {
       if (bug_ == Planted::kIntentNotStored) each.reset();
     };
     for (TimelineView& each : cluster_.timelines) restart(each.in_progress);
-    for (TenantView& each : cluster_.tenants) restart(each.in_progress);
+    for (ShardView& each : cluster_.shards) restart(each.in_progress);
   }
   static std::array<Millis, kNodesMax + 1> filled_with(Millis value) {
     std::array<Millis, kNodesMax + 1> times;
@@ -311,7 +325,7 @@ class Schedule {
     now_ += step;
     deliver_reports(std::exchange(was_paused_, false) ? Millis() : step);
     for (size_t i = 0; i < kTimelines; ++i) advance_change(i);
-    for (size_t i = 0; i < kTenants; ++i) advance_tenant(i);
+    for (size_t i = 0; i < cluster_.shards.size(); ++i) advance_shard(i);
     survey();
     const Plan planned = bug_ == Planted::kNone ? plan(cluster_, history_, now_, policy_)
                                                 : plan(falsified_view(), history_, now_, policy_);
@@ -405,8 +419,8 @@ class Schedule {
       }
     }
     for (DaemonView& each : view.pageservers) each.is_filling |= bug_ == Planted::kMovesBack;
-    for (TenantView& tenant : view.tenants) {
-      if (bug_ == Planted::kKeepsStaleTenants) tenant.left_at.clear();
+    for (ShardView& shard : view.shards) {
+      if (bug_ == Planted::kKeepsStaleTenants) shard.left_at.clear();
     }
     return view;
   }
@@ -452,7 +466,7 @@ class Schedule {
   // The operation repeats its request to the pageserver that the state names, until it gets a final response.
   void advance_purge(size_t i) {
     Claim& claim = claims_[i];
-    const uint64_t addressed = cluster_.tenants[i].pageserver;
+    const uint64_t addressed = cluster_.shards[i].pageserver;
     if (now_ < 28s) ++claim.requested_purges;
     if ((reachable_pageservers_ & bit(addressed)) == 0) return;
     if (claim.owner == addressed) claim.executed_purges = claim.requested_purges;
@@ -461,38 +475,38 @@ class Schedule {
     require(claim.finished_purges == claim.executed_purges, "a purge has finished, but its data remains");
   }
 
-  void advance_tenant(size_t i) {
-    TenantView& tenant = cluster_.tenants[i];
+  void advance_shard(size_t i) {
+    ShardView& shard = cluster_.shards[i];
     Claim& claim = claims_[i];
     for (uint64_t id = 1; id <= last_node_; ++id) {
       if (claim.late_attach[id] != 0 && (reachable_pageservers_ & bit(id)) != 0)
         attach(claim, id, std::exchange(claim.late_attach[id], 0));
     }
     advance_purge(i);
-    if (!tenant.in_progress)
-      return require(tenant.moving_to != 0 || claim.owner == tenant.pageserver, "a tenant was taken from its owner");
+    if (!shard.in_progress)
+      return require(shard.moving_to != 0 || claim.owner == shard.pageserver, "a shard was taken from its owner");
     last_move_at_ = now_;
     if (one_in(4)) return;
-    const Move move = tenant.in_progress->move;
+    const Move move = shard.in_progress->move;
     const auto leave = [&](uint64_t id) {
-      if (std::ranges::count(tenant.left_at, id) == 0) tenant.left_at.push_back(id);
+      if (std::ranges::count(shard.left_at, id) == 0) shard.left_at.push_back(id);
     };
-    if (tenant.pageserver == move.to && tenant.moving_to == 0) {
-      tenant.in_progress.reset();
-    } else if (tenant.moving_to != move.to) {  // This is TenantConfig::begin_move().
-      if (tenant.moving_to != 0 && tenant.moving_to != tenant.pageserver) leave(tenant.moving_to);
-      std::erase(tenant.left_at, move.to);
-      tenant.moving_to = move.to;
+    if (shard.pageserver == move.to && shard.moving_to == 0) {
+      shard.in_progress.reset();
+    } else if (shard.moving_to != move.to) {  // This is ShardConfig::begin_move().
+      if (shard.moving_to != 0 && shard.moving_to != shard.pageserver) leave(shard.moving_to);
+      std::erase(shard.left_at, move.to);
+      shard.moving_to = move.to;
     } else if (move.reason == Reason::kCalledOff && bug_ == Planted::kCallOffWithoutAttach) {
-      tenant.moving_to = 0;
+      shard.moving_to = 0;
     } else if ((reachable_pageservers_ & bit(move.to)) == 0) {
       claim.late_attach[move.to] = ++claim.last_order;
-      ++tenant.in_progress->failed_attempts;
+      ++shard.in_progress->failed_attempts;
     } else {
       attach(claim, move.to, ++claim.last_order);
-      if (tenant.pageserver != move.to) leave(std::exchange(tenant.pageserver, move.to));
+      if (shard.pageserver != move.to) leave(std::exchange(shard.pageserver, move.to));
       // A migration then waits for its source.
-      if (move.kind == Kind::kFailOver || (reachable_pageservers_ & bit(move.from)) != 0) tenant.moving_to = 0;
+      if (move.kind == Kind::kFailOver || (reachable_pageservers_ & bit(move.from)) != 0) shard.moving_to = 0;
     }
   }
 
@@ -536,44 +550,47 @@ class Schedule {
     timeline.in_progress = {move};
   }
 
-  void begin_tenant_move(size_t i, const Move& move) {
+  void begin_shard_move(size_t i, const Move& move) {
     Claim& claim = claims_[i];
     if (move.kind == Kind::kMigrate) {
       check_target(move.to, observed_pageservers_[move.to]);
-      require(find_node(move.from)->is_draining || (claim.failed_on & bit(move.to)) == 0, "a tenant moves back");
+      require(
+          find_node(move.from)->is_draining || move.reason == Reason::kSpread || (claim.failed_on & bit(move.to)) == 0,
+          "a shard moves back");
     } else if (move.reason == Reason::kDown) {
-      require(is_down(observed_pageservers_[move.from]), "a tenant fails over too soon");
-      require(!is_recent_mass_failure_of_pageservers(), "a tenant fails over although most nodes look down");
+      require(is_down(observed_pageservers_[move.from]), "a shard fails over too soon");
+      require(!is_recent_mass_failure_of_pageservers(), "a shard fails over although most nodes look down");
       require(claim.failovers[1] - claim.failovers[0] >= kModelPolicy.failover_window ||
                   now_ - claim.failovers[1] >= kModelPolicy.failover_window,
-              "a tenant fails over too often");
+              "a shard fails over too often");
       claim.failovers = {claim.failovers[1], now_};
       claim.failed_on |= bit(move.from);
       finish_filling(move.from);
     }
-    cluster_.tenants[i].in_progress = {move};
+    cluster_.shards[i].in_progress = {move};
   }
   void finish_filling(uint64_t id) { std::ranges::find(cluster_.pageservers, id, &DaemonView::id)->is_filling = false; }
 
   void execute(const Move& move) {
     if (is_traced_) {
-      fmt::print("{} s: move {} for reason {} of tenant {} from {} to {}{}\n", now_ / 1s, static_cast<int>(move.kind),
-                 static_cast<int>(move.reason), move.tenant.bytes[0], move.from, move.to,
+      fmt::print("{} s: move {} for reason {} of shard {} from {} to {}{}\n", now_ / 1s, static_cast<int>(move.kind),
+                 static_cast<int>(move.reason), to_string(move.shard), move.from, move.to,
                  move.is_abort ? ", abort" : "");
     }
     if (move.kind == Kind::kFinishFilling && bug_ == Planted::kMovesBack) return;
+    if (move.reason == Reason::kSpread && bug_ == Planted::kDoesNotSpread) return;
     ++moves_by_kind[static_cast<size_t>(move.kind)];
     last_move_at_ = now_;
     history_.record(move, now_, policy_);
-    const size_t i = move.tenant.bytes[0] - size_t{1};
+    const size_t i = move.shard.tenant.bytes[0] - size_t{1} + move.shard.number;
     switch (move.kind) {
       case Kind::kChangeMember: return begin_change(i, move);
       case Kind::kReplaceSafekeeper: return require(false, "only a manual placement replaces a whole safekeeper");
       case Kind::kFailOver:
-      case Kind::kMigrate: return begin_tenant_move(i, move);
+      case Kind::kMigrate: return begin_shard_move(i, move);
       case Kind::kSetSecondary:
         if (move.to != 0) check_target(move.to, observed_pageservers_[move.to]);
-        cluster_.tenants[i].secondary = move.to;
+        cluster_.shards[i].secondary = move.to;
         return;
       case Kind::kAddSafekeeper:
         require(now_ - std::exchange(added_at_[move.to], now_) >= kModelPolicy.new_safekeeper_interval,
@@ -585,7 +602,7 @@ class Schedule {
         std::erase_if(cluster_.safekeepers, [&](const DaemonView& each) { return each.id == move.from; });
         return;
       case Kind::kRemovePageserver:
-        for (TenantView& tenant : cluster_.tenants) std::erase(tenant.left_at, move.from);
+        for (ShardView& shard : cluster_.shards) std::erase(shard.left_at, move.from);
         std::erase_if(cluster_.pageservers, [&](const DaemonView& each) { return each.id == move.from; });
         return;
       case Kind::kFinishFilling: return finish_filling(move.to);
@@ -599,10 +616,10 @@ class Schedule {
         wals_[i].copies &= ~(bit(move.from) & reachable_);
         return;
       case Kind::kDropTenant:
-        require(cluster_.tenants[i].pageserver != move.from, "a tenant is dropped at its pageserver");
+        require(cluster_.shards[i].pageserver != move.from, "a shard is dropped at its pageserver");
         if ((reachable_pageservers_ & bit(move.from)) == 0) return;
         claims_[i].held_by &= ~bit(move.from);
-        std::erase(cluster_.tenants[i].left_at, move.from);
+        std::erase(cluster_.shards[i].left_at, move.from);
     }
   }
 
@@ -631,18 +648,23 @@ class Schedule {
         require((usable_nodes & bit(node)) == 0 || std::has_single_bit(safekeepers_on(node)),
                 "a safekeeper is surplus");
     }
-    for (size_t i = 0; i < kTenants; ++i) {
-      const TenantView& tenant = cluster_.tenants[i];
-      require(tenant.moving_to == 0, "a tenant's move is unfinished");
+    for (size_t i = 0; i < cluster_.shards.size(); ++i) {
+      const ShardView& shard = cluster_.shards[i];
+      require(shard.moving_to == 0, "a shard's move is unfinished");
       require(claims_[i].finished_purges == claims_[i].requested_purges, "a purge never finishes");
-      require((claims_[i].held_by & reachable_pageservers_) == bit(tenant.pageserver),
-              "a tenant is not at exactly one running pageserver");
-      require(usable_nodes == 0 || (usable_nodes & bit(tenant.pageserver)) != 0, "a tenant is on a draining node");
+      require((claims_[i].held_by & reachable_pageservers_) == bit(shard.pageserver),
+              "a shard is not at exactly one running pageserver");
+      require(usable_nodes == 0 || (usable_nodes & bit(shard.pageserver)) != 0, "a shard is on a draining node");
       if (std::popcount(zones) < 2 || !error_.empty()) continue;
-      require((usable_nodes & bit(tenant.secondary)) != 0 &&
-                  find_node(tenant.secondary)->zone != find_node(tenant.pageserver)->zone,
-              "a tenant has no secondary in another zone");
+      require((usable_nodes & bit(shard.secondary)) != 0 &&
+                  find_node(shard.secondary)->zone != find_node(shard.pageserver)->zone,
+              "a shard has no secondary in another zone");
     }
+    std::array<size_t, kNodesMax + 1> shards_on{};
+    for (size_t i = kTenants - 1; i < cluster_.shards.size(); ++i) ++shards_on[cluster_.shards[i].pageserver];
+    for (uint64_t node = 1; node <= last_node_; ++node)
+      require((usable_nodes & bit(node)) == 0 || shards_on[node] + 1 >= std::ranges::max(shards_on),
+              "the shards of a tenant are not spread");
     const bool is_ideal =
         std::popcount(zones) == 3 && static_cast<size_t>(std::popcount(usable_nodes)) == cluster_.nodes.size();
     require(!is_ideal || last_violations_ == 0, "a healthy cluster reports a violation");
@@ -667,12 +689,13 @@ class Schedule {
   std::vector<Report> reports_;
   size_t last_violations_ = 0;
 
+  uint32_t splits_ = 0;
   uint64_t last_node_ = 0, last_safekeeper_ = 0;
   std::array<Machine, kNodesMax + 1> machines_{};
   std::array<Millis, kNodesMax + 1> pageserver_down_until_{}, added_at_ = filled_with(kLongAgo);
   std::array<uint64_t, 64> node_of_{};
   std::array<Wal, kTimelines> wals_{};
-  std::array<Claim, kTenants> claims_{};
+  std::array<Claim, kTenants + kNewShards> claims_{};
   IdSet reachable_ = 0, reachable_pageservers_ = 0, removed_ = 0;
   std::array<Observed, 64> observed_safekeepers_{};
   std::array<Observed, kNodesMax + 1> observed_pageservers_{};

@@ -19,10 +19,10 @@ struct Violation {
     kNoQuorum,           // timeline
     kTooFewCopies,       // timeline
     kSharedZone,         // timeline
-    kTenantUnavailable,  // timeline.tenant
-    kNoSecondary,        // timeline.tenant
-    kRepeatedFailover,   // timeline.tenant
-    kDrainBlocked,       // id of the node. There is one violation for each timeline or tenant that cannot leave.
+    kTenantUnavailable,  // shard
+    kNoSecondary,        // shard
+    kRepeatedFailover,   // shard
+    kDrainBlocked,       // id of the node. There is one violation for each timeline or shard that cannot leave.
     kMassFailure,
     kPaused,
     kEndpointUnavailable,  // See plan_computes().
@@ -30,6 +30,7 @@ struct Violation {
   Rule rule = Rule::kNodeDown;
   uint64_t id = 0;
   TenantTimelineId timeline{};
+  ShardId shard{};
 };
 
 struct Plan {
@@ -54,7 +55,7 @@ class Delays {
   std::map<Key, Millis> ends_;
 };
 
-// Delays a tenant or an endpoint that has failed over twice within the policy's window. It may be what crashes nodes.
+// Delays a shard or an endpoint that has failed over twice within the policy's window. It may be what crashes nodes.
 template <typename Key>
 class FailoverDelays : public Delays<Key> {
  public:
@@ -83,10 +84,10 @@ class FailoverDelays : public Delays<Key> {
 
 // The delays that recent moves of storage cause. They are not stored, so a restart of the control plane ends them.
 struct MoveHistory {
-  FailoverDelays<TenantId> failovers;
-  Delays<TenantId> migrations;
-  // The targets at which the tenant's latest failover has failed, once for each time.
-  std::map<TenantId, std::multiset<uint64_t>> failed_targets;
+  FailoverDelays<ShardId> failovers;
+  Delays<ShardId> migrations;
+  // The targets at which the shard's latest failover has failed, once for each time.
+  std::map<ShardId, std::multiset<uint64_t>> failed_targets;
   Delays<uint64_t> new_safekeepers;  // By node.
   // By safekeeper. Without this delay, a disk that keeps losing data would get new safekeepers without end, and an
   // aborted replacement would begin again at once.
@@ -100,12 +101,12 @@ struct MoveHistory {
     }
     if (move.kind != Move::Kind::kFailOver) return;
     if (move.reason == Move::Reason::kTargetFailed)
-      failed_targets[move.tenant].insert(move.from);
+      failed_targets[move.shard].insert(move.from);
     else
-      failed_targets.erase(move.tenant);
-    if (move.reason == Move::Reason::kCalledOff) migrations.add(move.tenant, now, policy.migration_retry_delay);
+      failed_targets.erase(move.shard);
+    if (move.reason == Move::Reason::kCalledOff) migrations.add(move.shard, now, policy.migration_retry_delay);
     if (move.reason == Move::Reason::kDown || move.reason == Move::Reason::kStuck)
-      failovers.record_failover(move.tenant, now, policy);
+      failovers.record_failover(move.shard, now, policy);
   }
   bool delays_any_move(Millis now) const {
     return !failovers.are_all_due(now) || !migrations.are_all_due(now) || !new_safekeepers.are_all_due(now) ||

@@ -15,8 +15,10 @@ constexpr size_t kOtherZoneLoad = 4;
 constexpr Millis kBrokenLinkDelay{8000};
 
 bool has_broken_link(const ComputeNodeView& node, const ComputeView& compute, Millis for_at_least = {}) {
-  const auto found = node.unreachable_pageservers.find(compute.pageserver);
-  return found != node.unreachable_pageservers.end() && found->second >= for_at_least;
+  return std::ranges::any_of(compute.pageservers, [&](uint64_t id) {
+    const auto found = node.unreachable_pageservers.find(id);
+    return found != node.unreachable_pageservers.end() && found->second >= for_at_least;
+  });
 }
 
 size_t count_compute_nodes(std::span<const ComputeNodeView> nodes) {

@@ -43,11 +43,11 @@ struct ComputeView {
   std::string pageserver_zone{};
   bool is_temporary = false;  // True if the endpoint never moves, because its next user creates another one.
   bool is_running = false;
-  bool needs_start = false;  // True if it was running before its last move, and has not been started since.
-  bool is_busy = false;      // True while a move of the endpoint is in progress, or waits for its retry.
-  uint64_t pageserver = 0;
-  bool is_stuck = false;              // See Stalls.
-  std::set<uint64_t> failed_nodes{};  // It was lately stuck on these nodes, or could not move to them.
+  bool needs_start = false;             // True if it was running before its last move, and has not been started since.
+  bool is_busy = false;                 // True while a move of the endpoint is in progress, or waits for its retry.
+  std::vector<uint64_t> pageservers{};  // Those of the shards that it reads from.
+  bool is_stuck = false;                // See Stalls.
+  std::set<uint64_t> failed_nodes{};    // It was lately stuck on these nodes, or could not move to them.
 
   bool is_active() const { return is_running || needs_start; }
 };

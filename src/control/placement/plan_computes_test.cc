@@ -41,7 +41,7 @@ TEST_F(PlanComputes, ARunningEndpointFailsOverToTheLeastLoadedNodeWithItsCollati
 }
 
 TEST_F(PlanComputes, AnEndpointLeavesANodeThatCannotReachItsPageserver) {
-  compute_.pageserver = 7;
+  compute_.pageservers = {6, 7};
   nodes_[0].unreachable_pageservers = {{7, Millis(2000)}, {8, Millis(60'000)}};
   EXPECT_TRUE(plan_at().moves.empty());
   nodes_[0].unreachable_pageservers[7] = Millis(10'000);
@@ -57,7 +57,7 @@ TEST_F(PlanComputes, AnEndpointLeavesANodeThatCannotReachItsPageserver) {
 }
 
 TEST_F(PlanComputes, ADrainWaitsForANodeThatReachesThePageserver) {
-  compute_.pageserver = 7;
+  compute_.pageservers = {6, 7};
   nodes_[0].is_draining = true;
   nodes_[1].unreachable_pageservers[7] = nodes_[2].unreachable_pageservers[7] = Millis(0);
   EXPECT_TRUE(plan_at().moves.empty());

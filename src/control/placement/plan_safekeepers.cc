@@ -68,7 +68,7 @@ class SafekeeperPlanner {
 
   void report(Violation violation) { planning_.result.violations.push_back(violation); }
   void add(const TimelineView& timeline, Move move) {
-    move.tenant = timeline.id.tenant;
+    move.shard = timeline.id.tenant;
     move.timeline = timeline.id.timeline;
     planning_.result.moves.push_back(move);
   }

@@ -45,7 +45,7 @@ TEST_F(ManualPlacement, OneLostCopyIsEnough) {
 TEST_F(ManualPlacement, StoppedDaemonsKeepTheirWork) {
   view_.safekeepers[0].health = kStopped;
   view_.pageservers = {{1, 1, kStopped}, {2, 1, kHealthy}};
-  view_.tenants = {{.pageserver = 1}};
+  view_.shards = {{.pageserver = 1}};
   EXPECT_FALSE(replaceable_in({{kUnknown, kPresent, kPresent}}));
   EXPECT_TRUE(moves().empty());
   policy_.is_manual = false;

@@ -18,7 +18,7 @@ struct Planning {
 struct Site {
   const DaemonView* daemon = nullptr;
   const NodeView* node = nullptr;
-  size_t load = 0;  // The number of timelines or tenants that it has when all moves have finished.
+  size_t load = 0;  // The number of timelines or shards that it has when all moves have finished.
   size_t secondaries = 0;
 
   uint64_t id() const { return daemon->id; }

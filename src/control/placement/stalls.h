@@ -1,4 +1,4 @@
-// Stalls decides which endpoints and tenants should move because their users' work makes no progress.
+// Stalls decides which endpoints and shards should move because their users' work makes no progress.
 //
 // A wait counts only for the time in which the storage that it needs has looked healthy. Otherwise a move would end
 // sessions and help nobody. The class is pure and not thread safe.
@@ -9,7 +9,7 @@
 #include <set>
 #include <span>
 #include <string>
-#include "common/base/ids.h"
+#include "common/base/shard_id.h"
 #include "control/placement/policy.h"
 #include <algorithm>
 #include <utility>
@@ -18,7 +18,7 @@ namespace helium::placement {
 
 struct WaitingEndpoint {
   std::string name;
-  TenantId tenant{};
+  ShardId shard{};  // The shard for which its oldest page read waits.
   uint64_t node = 0, pageserver = 0;
   Millis commit_wait{}, page_wait{}, login_wait{};  // See wire::EndpointHealth.
   bool has_safekeepers = true;                      // True if most members of its timeline are up and can write.
@@ -28,7 +28,7 @@ struct WaitingEndpoint {
 
 struct Stuck {
   std::set<std::string> endpoints{};
-  std::set<TenantId> tenants{};
+  std::set<ShardId> shards{};
 };
 
 class Stalls {
@@ -50,7 +50,7 @@ class Stalls {
           !each.has_safekeepers)
         period.storage_since = now;
       const Millis page_wait = std::min(each.page_wait, now - period.storage_since);
-      if (page_wait >= kPageLimit && each.reaches_pageserver) stuck.tenants.insert(each.tenant);
+      if (page_wait >= kPageLimit && each.reaches_pageserver) stuck.shards.insert(each.shard);
       if (std::min(each.commit_wait, now - period.safekeepers_since) >=
               kCommitLimit / (each.reaches_safekeepers ? 1 : 2) ||
           page_wait >= 2 * kPageLimit || (each.login_wait >= kLoginLimit && now - period.storage_since >= kCommitLimit))

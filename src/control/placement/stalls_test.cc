@@ -32,9 +32,9 @@ TEST(Stalls, AStuckReadMovesTheTenantBeforeTheEndpoint) {
   Stalls stalls;
   Millis now{};
   const Stuck first = judge_for(stalls, now, Stalls::kPageLimit, {.name = "a", .page_wait = 1min});
-  EXPECT_TRUE(first.endpoints.empty() && first.tenants.size() == 1);
+  EXPECT_TRUE(first.endpoints.empty() && first.shards.size() == 1);
   EXPECT_FALSE(judge_for(stalls, now, Stalls::kPageLimit, {.name = "a", .page_wait = 1min}).endpoints.empty());
-  EXPECT_TRUE(judge_for(stalls, now, 1s, {.name = "a", .pageserver = 2, .page_wait = 1min}).tenants.empty());
+  EXPECT_TRUE(judge_for(stalls, now, 1s, {.name = "a", .pageserver = 2, .page_wait = 1min}).shards.empty());
 }
 
 TEST(FailoverDelays, GrowOnlyWhileEachFailoverIsSoonFollowedByAFailure) {

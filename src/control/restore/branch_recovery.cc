@@ -135,8 +135,8 @@ Status register_timeline(state::Cluster& cluster, const TenantTimelineId& id, co
     if (config.find_tenant(id.tenant) == nullptr) {
       const uint64_t pageserver = config.pageserver_of(id.tenant).id;
       state::TenantConfig& added = config.tenants.emplace_back(state::TenantConfig{.id = id.tenant});
-      added.pageserver = pageserver;
-      added.assignment = uint64_t{record.incarnation} << 32;
+      added.shards[0].pageserver = pageserver;
+      added.shards[0].assignment = uint64_t{record.incarnation} << 32;
     }
     state::TenantConfig& tenant = *config.find_tenant(id.tenant);
     HELIUM_TRY(clients::check_new_branch_name(tenant, branch_name));

@@ -316,7 +316,7 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
     if (const auto warning = drop_missing_certificate(config.proxy)) print_progress("warning: {}", *warning);
     // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
     for (state::TenantConfig& tenant : config.tenants.change_all())
-      tenant.assignment = std::max(tenant.assignment, uint64_t{record.incarnation} << 32);
+      tenant.shards[0].assignment = std::max(tenant.shards[0].assignment, uint64_t{record.incarnation} << 32);
     if (!config.has_network()) HELIUM_TRY(take_all_endpoints(cluster));
     HELIUM_TRY(sources::stage_pause_of_all_sources(cluster));  // The original cluster may still use the slots.
     record.step = RestoreStep::kConfigured;
@@ -328,7 +328,7 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
 Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, const state::TenantConfig& tenant,
                                                  const RestoreOptions& options, bool skips_wal) {
   HELIUM_ASSIGN(state::Cluster own, state::Cluster::open());  // The attach stores its number, and other threads do too.
-  const Status attached = clients::attach_tenant(own, tenant.id, tenant.pageserver);
+  const Status attached = clients::attach_shard(own, tenant.id, tenant.shards[0].pageserver);
   // A tenant that is absent from the store was being created or purged. Otherwise its timelines report the error.
   if (!attached && attached.error().code != ErrorCode::kNotFound && !options.skips_damaged)
     return fail(Error(attached.error()).context("project " + clients::project_label(cluster.config, tenant.id)));

@@ -96,13 +96,13 @@ TEST(RewindCatalog, ALostFirstStartIsRepeated) {
 
 TEST(AdaptConfig, MovesPortsAndEndsMigrations) {
   state::ClusterConfig config{.safekeepers = state::make_safekeepers(3, 5454, 7676)};
-  config.tenants.emplace_back().moving_to = 2;
+  config.tenants.emplace_back().shards[0].moving_to = 2;
   ASSERT_TRUE(adapt_config(config, {.store = {"/new/object_store", {}}, .port_offset = 10}, "/new"));
   EXPECT_EQ(config.object_store, "");
   EXPECT_EQ(config.safekeepers[2].pg_port, 5466);
   EXPECT_EQ(config.proxy.listen.port, 4442);
-  EXPECT_EQ(config.tenants[0].pageserver, 2u);
-  EXPECT_FALSE(config.tenants[0].moving_to);
+  EXPECT_EQ(config.tenants[0].shards[0].pageserver, 2u);
+  EXPECT_FALSE(config.tenants[0].shards[0].moving_to);
   EXPECT_FALSE(adapt_config(config, {.store = {}, .port_offset = 5000}, "/new"));
 }
 

@@ -108,9 +108,8 @@ Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine,
   config.s3 = machine.store.s3;
   config.pg_distrib_dir = machine.pg_distrib_dir.value_or(config.pg_distrib_dir);
   for (state::TenantConfig& tenant : config.tenants.change_all()) {
-    tenant.pageserver = tenant.moving_to.value_or(tenant.pageserver);
-    tenant.moving_to.reset();
-    tenant.left_at.clear();
+    for (state::ShardConfig& shard : tenant.shards)
+      shard = {.pageserver = shard.destination(), .assignment = shard.assignment};
   }
   return machine.port_offset == 0 ? Status() : move_ports(config, machine.port_offset);
 }
@@ -212,8 +211,10 @@ void remove_lost_pageservers(state::ClusterConfig& config) {
   const auto is_lost = [&](const state::PageserverConfig& each) { return config.find_node(each.node) == nullptr; };
   if (std::erase_if(config.pageservers, is_lost) == 0) return;
   for (state::TenantConfig& tenant : config.tenants.change_all()) {
-    if (tenant.moving_to && !config.find_pageserver(*tenant.moving_to)) tenant.moving_to.reset();
-    if (!config.find_pageserver(tenant.pageserver)) tenant.pageserver = config.pageservers.back().id;
+    for (state::ShardConfig& shard : tenant.shards) {
+      if (shard.moving_to && !config.find_pageserver(*shard.moving_to)) shard.moving_to.reset();
+      if (!config.find_pageserver(shard.pageserver)) shard.pageserver = config.pageservers.back().id;
+    }
   }
 }
 

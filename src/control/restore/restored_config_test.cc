@@ -20,8 +20,8 @@ state::ClusterConfig three_nodes() {
   for (const state::NodeId id : {2, 3}) config.find_node(id)->roles.erase(state::NodeRole::kControl);
   state::TimelineConfig timeline{.id = random_id<TimelineId>(), .branch_name = "main"};
   timeline.members = {1, 4, 5};
-  config.tenants = {{.id = random_id<TenantId>(), .timelines = {timeline}, .pageserver = 1},
-                    {.id = random_id<TenantId>(), .pageserver = 2}};
+  config.tenants = {{.id = random_id<TenantId>(), .timelines = {timeline}, .shards = {{1}}},
+                    {.id = random_id<TenantId>(), .shards = {{2}}}};
   return config;
 }
 
@@ -42,8 +42,8 @@ TEST(NodeReplacement, TheNewFirstNodeHasNewIdsEvenAtTheOldAddress) {
   EXPECT_EQ(config.nodes.size(), 2u);
   EXPECT_EQ(config.active_safekeepers(), (std::vector<uint64_t>{4, 201}));
   EXPECT_NE(config.direct_address(*config.find_safekeeper(1)), config.direct_address(*config.find_safekeeper(201)));
-  EXPECT_EQ(config.tenants[0].pageserver, 201u);
-  EXPECT_EQ(config.tenants[1].pageserver, 2u);
+  EXPECT_EQ(config.tenants[0].shards[0].pageserver, 201u);
+  EXPECT_EQ(config.tenants[1].shards[0].pageserver, 2u);
   EXPECT_FALSE(replace_lost_nodes(config = three_nodes(), {.nodes = {2}}, {.name = "d", .host = "b"}, 2));
 }
 
@@ -67,7 +67,7 @@ TEST(NodeReplacement, WithoutSurvivorsOneMachineRemainsThatKnowsNoAddressOfANode
   EXPECT_EQ(stored.active_safekeepers(), (std::vector<uint64_t>{201}));
   EXPECT_EQ(stored.find_safekeeper(201)->pg_port, 5554);
   EXPECT_EQ(stored.pageservers.size(), 1u);
-  EXPECT_EQ(config.tenants[1].pageserver, 201u);
+  EXPECT_EQ(config.tenants[1].shards[0].pageserver, 201u);
 }
 
 }  // namespace

@@ -291,8 +291,8 @@ std::string LeaderSimulation::find_unsettled() {
   for (const state::TenantConfig& tenant : config.tenants) {
     if (const auto open = open_operations(*cluster, tenant.id).value(); !open.empty())
       return "an operation stays open: " + encode_operation(open[0]);
-    if (tenant.moving_to || !daemons.tenants.contains(tenant.id) ||
-        daemons.tenants[tenant.id].pageserver != tenant.pageserver)
+    if (tenant.shards[0].moving_to || !daemons.tenants.contains(tenant.id) ||
+        daemons.tenants[tenant.id].pageserver != tenant.shards[0].pageserver)
       return "a project is not on its pageserver";
     for (const state::TimelineConfig& each : tenant.timelines) {
       if (!daemons.timelines.contains({tenant.id, each.id})) return "a timeline is lost";
@@ -346,7 +346,7 @@ void LeaderSimulation::add_sleeping_projects(size_t count) {
     for (size_t i = 0; i < count; ++i) {
       const uint64_t home = 2 + i % nodes, first_member = 2 + 3 * i % nodes;
       const std::vector members{first_member, first_member + 1, first_member + 2};
-      state::TenantConfig& tenant = config.tenants.emplace_back({.id = random_id<TenantId>(), .pageserver = home});
+      state::TenantConfig& tenant = config.tenants.emplace_back({.id = random_id<TenantId>(), .shards = {{home}}});
       daemons.tenants[tenant.id] = {home};
       controller::stage_secondary(*cluster, tenant.id, 2 + (i + 1) % nodes);
       for (int branch = 0; branch < 10; ++branch) {

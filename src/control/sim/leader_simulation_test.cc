@@ -143,12 +143,12 @@ TEST(LeaderModel, AFailoverThatFailsTriesAnotherTarget) {
     LeaderSimulation leader(1);
     SimulatedUser user{leader};
     leader.run_for(5s);
-    const state::NodeId source = leader.state().tenants.at(0).pageserver;
+    const state::NodeId source = leader.state().tenants.at(0).shards[0].pageserver;
     leader.cut_off = {source};
     leader.reports_no_store = is_reported;
     leader.no_store = {2 + (source - 2 + offset) % 3};
     for (int second = 0; second < 20; ++second) leader.run_for(1s);
-    EXPECT_EQ(leader.state().tenants.at(0).pageserver, 2 + (source + 1 - offset) % 3);
+    EXPECT_EQ(leader.state().tenants.at(0).shards[0].pageserver, 2 + (source + 1 - offset) % 3);
     EXPECT_EQ(user.finish(), "");
   }
 }

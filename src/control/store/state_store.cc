@@ -107,8 +107,10 @@ Status StateStore::apply_to_cache(const std::vector<Document>& documents, bool a
       if (!document.kind.empty() && document.kind != kTenantKind) return;
       const TenantConfig* tenant = stored_.find_tenant(parse_tenant_id(document.owner).value_or(TenantId()));
       if (tenant == nullptr) return;
-      pageserver_uses_[tenant->pageserver] += step;
-      pageserver_uses_[tenant->moving_to.value_or(tenant->pageserver)] += step;
+      for (const ShardConfig& shard : tenant->shards) {
+        pageserver_uses_[shard.pageserver] += step;
+        pageserver_uses_[shard.destination()] += step;
+      }
     };
     if (!are_new) count_uses(-1);
     HELIUM_TRY(apply_document(document, stored_, are_new || is_new_timeline(document)));

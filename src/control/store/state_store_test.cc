@@ -48,9 +48,8 @@ class StateTest : public testing::Test {
     cluster.config.tenants = {
         {random_id<TenantId>(),
          {full_timeline(), {.id = random_id<TimelineId>(), .creation = PendingCreation()}, full_timeline()},
-         1,
-         1,
-         {2, 3},
+         {{1, 1, {2, 3}, 7}, {1, {}, {4}, 8}},
+         {5, 2, {0, 4}, SplitPhase::kSwitching},
          {"name", 1, 2, {3, 0}, true, "br-x", false, {.org_id = "org-x"}}}};
     cluster.config.default_tenant = cluster.config.tenants[0].id;
     cluster.config.deletions.assign(2, {random_id<TenantId>(), random_id<TimelineId>()});
@@ -76,7 +75,7 @@ TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
   TenantConfig& tenant = writer.config.tenants[0];
   for (const auto& change : std::initializer_list<std::function<void()>>{
            [&] { tenant.timelines[0].creation.reset(); }, [&] { tenant.timelines.push_back(full_timeline()); },
-           [&] { tenant.timelines.erase(1); }, [&] { tenant.left_at.clear(); }}) {
+           [&] { tenant.timelines.erase(1); }, [&] { tenant.shards[1].left_at.clear(); }}) {
     change();
     ASSERT_TRUE(writer.store());
     EXPECT_EQ(rows, 1u);

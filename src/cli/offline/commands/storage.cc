@@ -41,7 +41,7 @@ Status list_pageservers(const state::Cluster& cluster) {
                          : pid || is_remote                                       ? "silent"
                                                                                   : "stopped";
     std::vector<std::string> tenants;
-    for (const TenantId& tenant : cluster.config.tenants_at(pageserver.id)) tenants.push_back(to_string(tenant));
+    for (const ShardId& shard : cluster.config.shards_at(pageserver.id)) tenants.push_back(to_string(shard));
 
     list.push_back({{"id", pageserver.id},
                     {"address", to_string(cluster.config.direct_address(pageserver))},
@@ -62,8 +62,8 @@ Status fsck_tenant(state::Cluster& cluster) {
   if (!store)
     return fail(ErrorCode::kInvalid, "this cluster has no object store",
                 "Run 'helium admin layer dump FILE...' to check the files on the pageserver's disk.");
-  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).dir.string(), "--fsck",
-                                     to_string(tenant->id)};
+  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->shards[0].pageserver).dir.string(),
+                                     "--fsck", to_string(tenant->id)};
   append_arguments(*store, arguments);
   return state::exec_sibling_program("pageserver", std::move(arguments));
 }

@@ -40,6 +40,13 @@
     "The id of the project whose webhooks get the findings of the whole cluster.")                                    \
   X(bool, replaces_safekeepers, {true}, "replaces-safekeepers", kImmediate, flag,                                     \
     "Replace a safekeeper that has lost WAL automatically.")                                                          \
+  X(uint64_t, split_size_bytes, {uint64_t{512} << 30}, "split-size", kImmediate, exact_size,                          \
+    "Size per shard above which a project gets twice as many shards, or 0 for never.")                                \
+  X(uint32_t, initial_shards, {1}, "initial-shards", kImmediate, shard_count,                                         \
+    "Number of shards of a new project: 1, 2, 4, 8 or 16. Without an object store, it is always 1.")                  \
+  X(uint32_t, stripe_blocks, {pg::kDefaultStripeBlocks}, "stripe-blocks", kImmediate,                                 \
+    number_codec<uint32_t>(1, 131'072),                                                                               \
+    "Number of consecutive blocks that are on one shard. A project keeps the value of its first split.")              \
   X(uint32_t, scrub_seconds, {7 * 86400}, "scrub-interval", kImmediate, period,                                       \
     "How often the object store is read, verified and repaired, or 0 for never.")                                     \
   X(uint32_t, scrub_mb_per_second, {8}, "scrub-rate-mb", kImmediate, number_codec<uint32_t>(1, 100'000),              \

@@ -170,6 +170,12 @@ Result<uint64_t> parse_sandbox_disk(const std::string& text) {
   return fail(ErrorCode::kInvalid, "it must be between 1GB and 1TB");
 }
 
+Result<uint32_t> parse_shard_count(const std::string& text) {
+  const Result<uint32_t> count = number_codec<uint32_t>(1, pg::kShardsMax).parse(text);
+  if (count && pg::is_valid_shard_count(*count)) return *count;
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not 1, 2, 4, 8 or 16", text));
+}
+
 std::vector<Setting> make_settings() {
   using enum Effect;
   const Codec<std::string> text = text_codec(parse_required_text), path = text_codec(parse_path);
@@ -177,7 +183,9 @@ std::vector<Setting> make_settings() {
       text_codec([](const std::string& value) -> Result<std::string> { return value; });
   const Codec<bool> flag{parse_switch, [](bool value) { return value ? "true" : "false"; }};
   const Codec<uint32_t> limit = number_codec<uint32_t>(0, UINT32_MAX), period{parse_period, format_duration};
-  const auto size = optional_codec(Codec<uint64_t>{parse_size, format_exact_size});
+  const Codec<uint32_t> shard_count{parse_shard_count, limit.format};
+  const Codec<uint64_t> exact_size{parse_size, format_exact_size};
+  const auto size = optional_codec(exact_size);
   const auto positive_size = optional_codec(Codec<uint64_t>{parse_positive_size, format_exact_size});
   const Codec<uint64_t> size_or_zero{
       [](const std::string& value) { return value.empty() ? Result<uint64_t>(0) : parse_size(value); },

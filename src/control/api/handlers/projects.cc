@@ -189,7 +189,7 @@ uint64_t prepare_new_project(Call& call) {
 state::TenantConfig& add_project(Call& call, control::Operation& operation, uint64_t pageserver, const Input& input) {
   state::ClusterConfig& config = call.cluster.config;
   state::TenantConfig& tenant = config.tenants.emplace_back(
-      state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(pageserver)).id});
+      state::TenantConfig{operation.tenant, {}, {{or_throw(config.find_pageserver(pageserver)).id}}});
   tenant.project = {.name = state::readable_id("project", operation.id),
                     .stores_passwords = input["store_passwords"].flag(true)};
   tenant.project.settings.org_id = choose_organization(call, input["org_id"]);

@@ -75,10 +75,11 @@ Status StorageUsageRecorder::run_round(state::Cluster& cluster) {
   std::set<uint64_t> hung_pageservers;
   for (const TenantId& id : due) {
     const state::TenantConfig* tenant = config.find_tenant(id);
-    if (tenant == nullptr || tenant->project.is_purging || hung_pageservers.contains(tenant->pageserver)) continue;
+    if (tenant == nullptr || tenant->project.is_purging || hung_pageservers.contains(tenant->shards[0].pageserver))
+      continue;
     const auto report =
         clients::call_pageserver(config, "GET", clients::tenant_path(id) + "/usage", nullptr, std::chrono::seconds(5));
-    if (!report && report.error().code == ErrorCode::kTimeout) hung_pageservers.insert(tenant->pageserver);
+    if (!report && report.error().code == ErrorCode::kTimeout) hung_pageservers.insert(tenant->shards[0].pageserver);
     if (!report || !report->contains("timelines")) continue;  // A later round counts the same WAL.
     HELIUM_ASSIGN(StorageUsage usage, load_storage_usage(cluster, id));
     if (!add_storage_report(*tenant, report->at("timelines"), usage)) continue;

@@ -67,16 +67,23 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
   return chosen;
 }
 
-Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster) {
+std::vector<uint64_t> pageservers_that_take_work(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   const AvoidedDaemons avoided = load_avoided_daemons(cluster);
-  for (const uint64_t id : config.pageservers_by_tenant_count()) {
+  std::vector<uint64_t> ids = config.pageservers_by_shard_count();
+  std::erase_if(ids, [&](uint64_t id) {
     const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
-    if (node != nullptr && node->status == state::NodeStatus::kActive && !avoided.pageservers.contains(id) &&
-        !election::is_node_stopping(cluster, node->id) && check_pageserver(config, id))
-      return id;
+    return node == nullptr || node->status != state::NodeStatus::kActive || avoided.pageservers.contains(id) ||
+           election::is_node_stopping(cluster, node->id);
+  });
+  return ids;
+}
+
+Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster) {
+  for (const uint64_t id : pageservers_that_take_work(cluster)) {
+    if (check_pageserver(cluster.config, id)) return id;
   }
-  return choose_pageserver(config);
+  return choose_pageserver(cluster.config);
 }
 
 Status check_member_majority(const state::Cluster& cluster, const TenantTimelineId& id) {

@@ -171,8 +171,11 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
                               .node = node_of(config, endpoint),
                               .pg_version = endpoint.pg_version,
                               .pageserver_zone = storage == nullptr ? "" : storage->zone,
-                              .is_temporary = is_temporary(endpoint),
-                              .pageserver = config.pageserver_of(endpoint.tenant).id};
+                              .is_temporary = is_temporary(endpoint)};
+  if (const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant)) {
+    for (uint32_t number = 0; number < tenant->shard_map.serving_count(); ++number)
+      view.pageservers.push_back(tenant->shards[number].pageserver);
+  }
   // The endpoint needs the platform of its last node, or else that of its project. A new project has the leader's.
   if (recorded_start_number(cluster, endpoint.name).value_or(0) != 0)
     view.platform = platform_of(records, view.node, view.pg_version);

@@ -24,8 +24,7 @@ Status refresh_registration(const state::Cluster& cluster, const Endpoint& endpo
 // PostgreSQL's message if it does not.
 Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& endpoint);
 
-// Sends a running agent the address of its tenant's pageserver, and that of the migration target if there is one. The
-// caller must hold the tenant's lock_placement().
+// Sends a running agent the routes to its tenant's shards. The caller must hold the endpoint's lock_timeline().
 Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends the endpoint's suspend timeout to its agent, if one is running.
 Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint);

@@ -10,7 +10,7 @@
 #include "common/state/error_codes.h"
 #include "common/state/work_lock.h"
 #include "control/clients/assignment.h"
-#include "control/clients/storage_api.h"
+#include "control/clients/shards.h"
 #include "control/clients/timelines.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
@@ -186,7 +186,7 @@ Status resume_process_command(state::Cluster& cluster, const Operation& operatio
   return fail(kNotAllowed, fmt::format("the start of endpoint '{}' was interrupted", step.endpoint));
 }
 
-// Deletes a whole tenant at its pageserver, and at the pageservers that may still have its files.
+// Deletes a whole tenant through shard 0, and then the files that other pageservers may have.
 Status delete_tenant_data(const state::Cluster& cluster, const TenantId& id, Timeout timeout) {
   state::ClusterConfig config = cluster.config;
   state::TenantConfig* tenant = config.find_tenant(id);
@@ -194,15 +194,12 @@ Status delete_tenant_data(const state::Cluster& cluster, const TenantId& id, Tim
   // If an earlier deletion was interrupted during the tenant's migration to another pageserver, that migration can
   // never finish. So if the source pageserver no longer serves the tenant, treat the migration as finished, which
   // sends the deletion to the target pageserver. The target rejects it if another pageserver still owns the tenant.
-  if (tenant != nullptr && tenant->moving_to && !clients::call_pageserver(config, "GET", path + "/timeline"))
-    tenant->finish_move();
+  if (tenant != nullptr && tenant->shards[0].moving_to && !clients::call_pageserver(config, "GET", path + "/timeline"))
+    tenant->shards[0].finish_move();
   const auto deleted = clients::call_pageserver(config, "DELETE", path, nullptr, timeout);
   if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
   if (tenant == nullptr) return {};
-  // Errors are ignored, because a pageserver that misses this request detects the deletion at its next start.
-  for (const uint64_t other : tenant->left_at) {
-    if (clients::check_pageserver(config, other)) (void)clients::call_pageserver(config, other, "DELETE", path);
-  }
+  clients::remove_deleted_shards(config, *tenant, 0);
   return {};
 }
 
@@ -239,15 +236,23 @@ Status purge(state::Cluster& cluster, const TenantTimelineId& id, bool is_comman
   return removed;
 }
 
-Status set_attached(state::Cluster& cluster, const TenantId& id, bool attached) {
+Status set_shard_attached(state::Cluster& cluster, const ShardId& id, bool attached) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   HELIUM_TRY(cluster.refresh());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id.tenant)));
   HELIUM_TRY(check_not_moving(*tenant));
-  if (attached) return clients::attach_tenant(cluster, id, tenant->pageserver);
+  if (!tenant->shard_map.lists(id)) return {};  // Its split has been canceled.
+  if (attached) return clients::attach_shard(cluster, id, tenant->shards[id.number].pageserver);
   const auto done = clients::call_pageserver(cluster.config, "POST", clients::tenant_path(id) + "/detach", nullptr,
                                              clients::kBulkTimeout);
   return done || done.error().code == ErrorCode::kNotFound ? Status() : fail(done.error());
+}
+
+// Shard 0 is first in both directions, because its detach may need the others.
+Status set_attached(state::Cluster& cluster, const TenantId& id, bool attached) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  for (const ShardId& shard : tenant->shard_ids()) HELIUM_TRY(set_shard_attached(cluster, shard, attached));
+  return {};
 }
 
 Status promote(state::Cluster& cluster, const TenantTimelineId& id) {

@@ -22,11 +22,11 @@ namespace {
 using TimelineEnds = std::map<TimelineId, Lsn>;
 
 // Returns the readable LSN of each timeline that is not broken at this pageserver.
-Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
+Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t pageserver, const ShardId& shard) {
   // This check has a short timeout, so that a pageserver that hangs does not block the migration for long.
   HELIUM_TRY(clients::check_pageserver(config, pageserver));
   HELIUM_ASSIGN(const nlohmann::json list,
-                clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/timeline"));
+                clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(shard) + "/timeline"));
   TimelineEnds ends;
   for (const nlohmann::json& item : list) {
     const Result<Lsn> end = clients::lsn_field(item, "readable_lsn");
@@ -37,50 +37,37 @@ Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t 
   return ends;
 }
 
-// Makes the tenant's current pageserver (the source) upload the tenant's layers to the object store (step 1 in
+// Makes the shard's current pageserver (the source) upload the shard's layers to the object store (step 1 in
 // migration.h). Returns true if the source responds, even if the upload fails. The target pageserver rebuilds from WAL
 // whatever was not uploaded.
-bool upload_at_source(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
-  if (!clients::check_pageserver(config, tenant.pageserver)) {
+bool upload_at_source(const state::ClusterConfig& config, const ShardId& id, const state::ShardConfig& shard) {
+  if (!clients::check_pageserver(config, shard.pageserver)) {
     print_progress("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...",
-                   tenant.pageserver);
+                   shard.pageserver);
     return false;
   }
-  const state::WaitNotice notice(fmt::format("pageserver {} to upload its layers", tenant.pageserver));
-  const auto uploaded = clients::call_pageserver(config, "PUT", clients::tenant_path(tenant.id) + "/upload");
-  if (!uploaded && !tenant.moving_to && uploaded.error().code != ErrorCode::kNotFound)
+  const state::WaitNotice notice(fmt::format("pageserver {} to upload its layers", shard.pageserver));
+  const auto uploaded = clients::call_pageserver(config, "PUT", clients::tenant_path(id) + "/upload");
+  if (!uploaded && !shard.moving_to && uploaded.error().code != ErrorCode::kNotFound)
     print_progress("pageserver {} could not upload all layers ({}); the remaining data is rebuilt from WAL ...",
-                   tenant.pageserver, uploaded.error().description());
+                   shard.pageserver, uploaded.error().description());
   return true;
 }
 
-// Returns kExists if the pageserver's disk has the only copy of some of the tenant's data.
+// Returns kExists if the pageserver's disk has the only copy of some of the shard's data.
 Result<nlohmann::json> check_fully_uploaded(const state::ClusterConfig& config, uint64_t pageserver,
-                                            const TenantId& tenant) {
-  return clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/upload");
+                                            const ShardId& shard) {
+  return clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(shard) + "/upload");
 }
 
-// Fails if the tenant's current pageserver has the only copy of some of its data. Once another pageserver has taken
-// ownership of the tenant, the current one could no longer upload that data.
-Status check_may_leave(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
-  const auto stored = check_fully_uploaded(config, tenant.pageserver, tenant.id);
+// Fails if the shard's current pageserver has the only copy of some of its data. Once another pageserver has taken
+// ownership of the shard, the current one could no longer upload that data.
+Status check_may_leave(const state::ClusterConfig& config, const ShardId& id, const state::ShardConfig& shard) {
+  const auto stored = check_fully_uploaded(config, shard.pageserver, id);
   if (stored || stored.error().code != ErrorCode::kExists) return {};
-  return fail(Error(stored.error())
-                  .context(fmt::format("could not move tenant {} away from pageserver {}", to_string(tenant.id),
-                                       tenant.pageserver)));
-}
-
-Status notify_computes(state::Cluster& cluster, const TenantId& tenant,
-                       Timeout lock_timeout = state::kWorkLockTimeout) {
-  Status first_error;
-  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
-    // Wait for a launch that has registered the previous addresses, so that its agent exists and is notified.
-    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, lock_timeout);
-    // Read the addresses under the lock, so that they cannot replace those of a failover that has happened since.
-    HELIUM_TRY(cluster.refresh());
-    keep_first_error(first_error, lock ? send_pageserver_addresses(cluster, endpoint) : fail(lock.error()));
-  }
-  return first_error;
+  return fail(
+      Error(stored.error())
+          .context(fmt::format("could not move {} away from pageserver {}", config.shard_name(id), shard.pageserver)));
 }
 
 bool is_being_created(const state::TenantConfig& tenant) {
@@ -88,78 +75,89 @@ bool is_being_created(const state::TenantConfig& tenant) {
                              [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
+Result<state::ShardConfig*> require_shard(state::ClusterConfig& config, const ShardId& id) {
+  if (state::ShardConfig* shard = config.find_shard(id)) return shard;
+  return fail(ErrorCode::kNotFound, config.shard_name(id) + " no longer exists");
+}
+
 // Applies `change` unless a failover has replaced the move to `target`.
-Status update_moving_tenant(state::Cluster& cluster, const TenantId& id, uint64_t target,
-                            const std::function<void(state::TenantConfig&)>& change) {
-  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
-    HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(config, to_string(id)));
-    if (tenant->moving_to.value_or(tenant->pageserver) != target)
-      return fail(ErrorCode::kExists, fmt::format("tenant {} has been moved to another pageserver", to_string(id)));
-    if (tenant->moving_to) change(*tenant);
+Status update_moving_shard(state::Cluster& cluster, const ShardId& id, uint64_t target,
+                           const std::function<void(state::ShardConfig&)>& change) {
+  return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::ShardConfig * shard, require_shard(config, id));
+    if (shard->destination() != target)
+      return fail(ErrorCode::kExists,
+                  fmt::format("{} has been moved to another pageserver", cluster.config.shard_name(id)));
+    if (shard->moving_to) change(*shard);
     return {};
   });
 }
 
-Status end_move(state::Cluster& cluster, const TenantId& id, uint64_t target) {
-  return update_moving_tenant(cluster, id, target, [&](state::TenantConfig& moved) {
+Status end_move(state::Cluster& cluster, const ShardId& id, uint64_t target) {
+  return update_moving_shard(cluster, id, target, [&](state::ShardConfig& moved) {
     if (moved.pageserver == target) moved.moving_to.reset();
   });
 }
 
-// Records the migration, notifies the computes and attaches the tenant at the target pageserver (steps 2 and 3 in
+// Records the migration, notifies the computes and attaches the shard at the target pageserver (steps 2 and 3 in
 // migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
 // stop the attach, and the computes are directed to the target right away instead of after it has caught up.
-Status begin_move_and_attach(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves,
+Status begin_move_and_attach(state::Cluster& cluster, const ShardId& id, uint64_t target, bool source_serves,
                              const std::stop_token& stop) {
-  HELIUM_TRY(cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+  HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
     if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the move was canceled");
     HELIUM_TRY(config.find_pageserver(target));
-    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
+    HELIUM_ASSIGN(state::ShardConfig * moved, require_shard(config, id));
     moved->begin_move(target);
     return {};
   }));
-  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
-  const bool is_new = is_being_created(*tenant);
-  if (tenant->pageserver != target) {
+  const state::ShardConfig* shard = cluster.config.find_shard(id);
+  const bool is_new = is_being_created(*cluster.config.find_tenant(id.tenant));
+  if (shard->pageserver != target) {
     // Launches that wait for a dead source must not delay the attach. They are notified after it.
     const Timeout lock_timeout = source_serves ? state::kWorkLockTimeout : Timeout(0);
-    if (Status notified = notify_computes(cluster, id, lock_timeout); !notified && source_serves) return notified;
+    if (Status notified = notify_computes(cluster, id.tenant, lock_timeout); !notified && source_serves)
+      return notified;
   }
   {
     const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
-    const Status attached = clients::attach_tenant(cluster, id, target);
+    const Status attached = clients::attach_shard(cluster, id, target);
     if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_new)) return attached;
   }
-  HELIUM_TRY(update_moving_tenant(cluster, id, target, &state::TenantConfig::finish_move));
-  return source_serves ? Status() : notify_computes(cluster, id);
+  HELIUM_TRY(update_moving_shard(cluster, id, target, &state::ShardConfig::finish_move));
+  return source_serves ? Status() : notify_computes(cluster, id.tenant);
 }
 
 // Calls begin_move_and_attach() under the locks of a planned migration.
-Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves,
+Status attach_at_target(state::Cluster& cluster, const ShardId& id, uint64_t target, bool source_serves,
                         const std::stop_token& stop) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   // Let creations and deletions at the source finish first. If the source is down, they cannot, and are retried later.
   std::optional<state::WorkLock> timeline_list;
-  if (source_serves) {
-    HELIUM_ASSIGN(state::WorkLock lock, state::lock_timeline_list(cluster, id, state::WorkLock::Mode::kExclusive));
+  if (source_serves && id.number == 0) {
+    HELIUM_ASSIGN(state::WorkLock lock,
+                  state::lock_timeline_list(cluster, id.tenant, state::WorkLock::Mode::kExclusive));
     timeline_list.emplace(std::move(lock));
   }
   return begin_move_and_attach(cluster, id, target, source_serves, stop);
 }
 
-// Waits until the target pageserver has ingested as much WAL as the pageservers that the tenant is leaving (step 4 in
+// Waits until the target pageserver has ingested as much WAL as the pageservers that the shard is leaving (step 4 in
 // migration.h). Fails if the target lacks a branch or cannot read it, while one of those pageservers may have the only
 // good copy of that branch.
-Status catch_up_with_sources(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
-  if (is_being_created(tenant)) return {};
+Status catch_up_with_sources(const state::ClusterConfig& config, const state::TenantConfig& tenant, const ShardId& id) {
+  // A split itself waits until its new shards have caught up.
+  if (is_being_created(tenant) || id.number >= tenant.shard_map.serving_count()) return {};
+  const state::ShardConfig& shard = tenant.shards[id.number];
   TimelineEnds source_ends;
   bool all_responded = true;
-  for (const uint64_t source : tenant.left_at) {
-    const Result<TimelineEnds> ends = timeline_ends(config, source, tenant.id);
+  for (const uint64_t source : shard.left_at) {
+    const Result<TimelineEnds> ends = timeline_ends(config, source, id);
     all_responded &= ends || ends.error().code == ErrorCode::kNotFound;
-    for (const auto& [id, end] : ends.value_or(TimelineEnds())) source_ends[id] = std::max(source_ends[id], end);
+    for (const auto& [timeline, end] : ends.value_or(TimelineEnds()))
+      source_ends[timeline] = std::max(source_ends[timeline], end);
   }
-  HELIUM_ASSIGN(TimelineEnds target_ends, timeline_ends(config, tenant.pageserver, tenant.id));
+  HELIUM_ASSIGN(TimelineEnds target_ends, timeline_ends(config, shard.pageserver, id));
   for (const state::TimelineConfig& timeline : tenant.timelines) {
     if (timeline.creation ||
         (target_ends.contains(timeline.id) && target_ends[timeline.id] >= source_ends[timeline.id]))
@@ -168,12 +166,13 @@ Status catch_up_with_sources(const state::ClusterConfig& config, const state::Te
       print_progress("branch '{}' is broken, and was already broken before the migration", timeline.branch_name);
       continue;
     }
-    const TenantTimelineId id{tenant.id, timeline.id};
     nlohmann::json request{{"upto_lsn", to_string(source_ends[timeline.id])}, {"safekeepers", nlohmann::json::array()}};
     for (const HostPort& safekeeper : clients::wal_addresses(config, timeline))
       request["safekeepers"].push_back(to_string(safekeeper));
-    HELIUM_TRY(clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/catch_up", request));
-    HELIUM_TRY(clients::wait_for_ingest_with_progress(config, id, timeline.branch_name, source_ends[timeline.id]));
+    HELIUM_TRY(
+        clients::call_pageserver(config, "POST", clients::timeline_path(id, timeline.id) + "/catch_up", request));
+    HELIUM_TRY(clients::wait_for_ingest_with_progress(config, {id.tenant, timeline.id}, timeline.branch_name,
+                                                      source_ends[timeline.id], id));
   }
   return {};
 }
@@ -193,12 +192,12 @@ Result<state::TenantConfig> load_without_deleted_timelines(state::Cluster& clust
 }
 
 // Calls catch_up_with_sources(), and retries after a failure if branches were deleted in the meantime.
-Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) {
+Status catch_up_remaining_branches(state::Cluster& cluster, const ShardId& id) {
   while (true) {
-    HELIUM_ASSIGN(const state::TenantConfig before, load_without_deleted_timelines(cluster, id));
-    Status status = catch_up_with_sources(cluster.config, before);
+    HELIUM_ASSIGN(const state::TenantConfig before, load_without_deleted_timelines(cluster, id.tenant));
+    Status status = catch_up_with_sources(cluster.config, before, id);
     if (status) return status;
-    HELIUM_ASSIGN(const state::TenantConfig current, load_without_deleted_timelines(cluster, id));
+    HELIUM_ASSIGN(const state::TenantConfig current, load_without_deleted_timelines(cluster, id.tenant));
     const auto still_exists = [&](const state::TimelineConfig& timeline) {
       return current.find_timeline(timeline.id) != nullptr;
     };
@@ -207,84 +206,95 @@ Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) 
 }
 
 // Makes the computes use only the target (step 5 in migration.h).
-Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
+Status switch_to_target(state::Cluster& cluster, const ShardId& id, uint64_t target) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   HELIUM_TRY(cluster.refresh());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
-  if (tenant->pageserver != target || tenant->moving_to.value_or(target) != target)
+  HELIUM_ASSIGN(const state::ShardConfig* shard, require_shard(cluster.config, id));
+  if (shard->pageserver != target || shard->moving_to.value_or(target) != target)
     return fail(ErrorCode::kExists,
-                fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
-  HELIUM_TRY(notify_computes(cluster, id));
+                fmt::format("another command has moved {} to a different pageserver", cluster.config.shard_name(id)));
+  HELIUM_TRY(notify_computes(cluster, id.tenant));
   return end_move(cluster, id, target);
 }
 
 }  // namespace
 
-Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target, std::stop_token stop) {
+Status notify_computes(state::Cluster& cluster, const TenantId& tenant, Timeout lock_timeout) {
+  Status first_error;
+  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
+    // Wait for a launch that has registered the previous addresses, so that its agent exists and is notified.
+    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, lock_timeout);
+    // Read the addresses under the lock, so that they cannot replace those of a failover that has happened since.
+    HELIUM_TRY(cluster.refresh());
+    keep_first_error(first_error, lock ? send_pageserver_addresses(cluster, endpoint) : fail(lock.error()));
+  }
+  return first_error;
+}
+
+Status migrate_shard(state::Cluster& cluster, ShardId id, uint64_t target, std::stop_token stop) {
   if (!cluster.object_store())
     return fail(ErrorCode::kInvalid, "cannot migrate a tenant, because this cluster has no object store");
-  // The attach takes the tenant from any owner, so a copy of the cluster would take it from the original.
+  // The attach takes the shard from any owner, so a copy of the cluster would take it from the original.
   HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
   HELIUM_TRY(clients::check_pageserver(cluster.config, target));
-  HELIUM_ASSIGN(const state::TenantConfig* before, clients::find_tenant(cluster.config, to_string(id)));
-  const bool source_serves = before->pageserver == target || upload_at_source(cluster.config, *before);
-  if (source_serves && before->pageserver != target) HELIUM_TRY(check_may_leave(cluster.config, *before));
+  HELIUM_ASSIGN(const state::ShardConfig* before, require_shard(cluster.config, id));
+  const bool source_serves = before->pageserver == target || upload_at_source(cluster.config, id, *before);
+  if (source_serves && before->pageserver != target) HELIUM_TRY(check_may_leave(cluster.config, id, *before));
   Status status = attach_at_target(cluster, id, target, source_serves, stop);
   if (status) status = catch_up_remaining_branches(cluster, id);
   if (status) status = switch_to_target(cluster, id, target);
   // The placement controller cleans up separately, so that its migrations do not wait for pageservers that are down.
-  if (status && !stop.stop_possible()) status = clean_up_moved_tenants(cluster);
-  if (status) print_line("tenant {} is on pageserver {}", to_string(id), target);
-  const state::TenantConfig* after = cluster.config.find_tenant(id);
+  if (status && !stop.stop_possible()) status = clean_up_moved_shards(cluster);
+  if (status) print_line("{} is on pageserver {}", cluster.config.shard_name(id), target);
+  const state::ShardConfig* after = cluster.config.find_shard(id);
   if (status || after == nullptr || after->moving_to != target) return status;
   Error error = std::move(status).error();
-  error.hint +=
-      fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
-                  "another --to to replace it.",
-                  error.hint.empty() ? "" : " ", to_string(id), target);
+  error.hint += fmt::format("{}The migration is unfinished. Run '{}' to continue it, or pass "
+                            "another --to to replace it.",
+                            error.hint.empty() ? "" : " ",
+                            clients::migration_command(*cluster.config.find_tenant(id.tenant), id.number, target));
   return fail(std::move(error));
 }
 
-Status fail_over_tenant(state::Cluster& cluster, TenantId id, uint64_t target, std::stop_token stop) {
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
-  if (tenant->pageserver == target && !tenant->moving_to) return {};
+Status fail_over_shard(state::Cluster& cluster, ShardId id, uint64_t target, std::stop_token stop) {
+  HELIUM_ASSIGN(const state::ShardConfig* shard, require_shard(cluster.config, id));
+  if (shard->pageserver == target && !shard->moving_to) return {};
   HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
   HELIUM_TRY(begin_move_and_attach(cluster, id, target, /*source_serves=*/false, stop));
   return end_move(cluster, id, target);
 }
 
-Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t pageserver) {
+Status drop_shard_at(state::Cluster& cluster, const ShardId& id, uint64_t pageserver) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   HELIUM_TRY(cluster.refresh());
-  const state::TenantConfig* found = cluster.config.find_tenant(id);
+  const state::ShardConfig* found = cluster.config.find_shard(id);
   if (found == nullptr || found->moving_to || !found->left_at.contains(pageserver)) return {};
-  const state::TenantConfig tenant = *found;  // A copy, because an attach reloads the cluster.
+  const state::ShardConfig shard = *found;  // A copy, because an attach reloads the cluster.
   const auto drop = [&] {
-    return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
+    return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(id) + "/forget");
   };
   auto dropped = drop();
-  // A pageserver refuses to drop a tenant (kExists) if it has data that is not uploaded, or if it owns the tenant in
+  // A pageserver refuses to drop a shard (kExists) if it has data that is not uploaded, or if it owns the shard in
   // the object store. If all data is uploaded, it must be the owner: it has executed an attach that had no assignment
-  // number. No compute uses it, so attach the tenant at its configured pageserver again, which takes back the
+  // number. No compute uses it, so attach the shard at its configured pageserver again, which takes back the
   // ownership, and then retry the drop.
-  if (!dropped && dropped.error().code == ErrorCode::kExists &&
-      check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
+  if (!dropped && dropped.error().code == ErrorCode::kExists && check_fully_uploaded(cluster.config, pageserver, id)) {
     print_progress(
-        "pageserver {} attached tenant {} after that migration was canceled; attaching it to pageserver {} again ...",
-        pageserver, to_string(tenant.id), tenant.pageserver);
-    const Status attached = clients::attach_tenant(cluster, tenant.id, tenant.pageserver);
+        "pageserver {} attached shard {} after that migration was canceled; attaching it to pageserver {} again ...",
+        pageserver, to_string(id), shard.pageserver);
+    const Status attached = clients::attach_shard(cluster, id, shard.pageserver);
     dropped = attached ? drop() : fail(attached.error());
   }
   if (!dropped) {
-    print_progress("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id),
+    print_progress("pageserver {} keeps its files of {} for now: {}", pageserver, cluster.config.shard_name(id),
                    dropped.error().full_text());
     return {};
   }
-  const state::TenantConfig* current = cluster.config.find_tenant(id);
+  const state::ShardConfig* current = cluster.config.find_shard(id);
   const uint64_t assignment = current != nullptr ? current->assignment : 0;
-  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
-    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
-    // A failover may have taken the tenant there and away again in the meantime.
+  return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::ShardConfig * moved, require_shard(config, id));
+    // A failover may have taken the shard there and away again in the meantime.
     if (moved->assignment == assignment) moved->left_at.erase(pageserver);
     return {};
   });
@@ -292,26 +302,32 @@ Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t page
 
 Status finish_migrations(state::Cluster& cluster) {
   Status first_error;
-  // Iterate by index, because each migration reloads the tenants.
-  for (size_t i = 0; i < cluster.config.tenants.size(); ++i) {
-    const state::TenantConfig& tenant = cluster.config.tenants.at(i);
-    if (!tenant.moving_to) continue;
-    print_line("Finishing the interrupted migration of tenant {} ...", to_string(tenant.id));
-    keep_first_error(first_error, migrate_tenant(cluster, tenant.id, *tenant.moving_to));
+  std::vector<ShardId> shards;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (tenant.is_moving()) std::ranges::copy(tenant.shard_ids(), std::back_inserter(shards));
+  }
+  for (const ShardId& id : shards) {
+    const state::ShardConfig* shard = cluster.config.find_shard(id);
+    if (shard == nullptr || !shard->moving_to) continue;
+    print_line("Finishing the interrupted migration of {} ...", cluster.config.shard_name(id));
+    keep_first_error(first_error, migrate_shard(cluster, id, *shard->moving_to));
   }
   return first_error;
 }
 
-Status clean_up_moved_tenants(state::Cluster& cluster) {
-  std::map<uint64_t, std::vector<TenantId>> tenants_by_pageserver;
+Status clean_up_moved_shards(state::Cluster& cluster) {
+  std::map<uint64_t, std::vector<ShardId>> shards_by_pageserver;
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (tenant.moving_to) continue;
-    for (const uint64_t pageserver : tenant.left_at) tenants_by_pageserver[pageserver].push_back(tenant.id);
+    for (const ShardId& id : tenant.shard_ids()) {
+      const state::ShardConfig& shard = tenant.shards[id.number];
+      if (shard.moving_to) continue;
+      for (const uint64_t pageserver : shard.left_at) shards_by_pageserver[pageserver].push_back(id);
+    }
   }
-  for (const auto& [pageserver, tenants] : tenants_by_pageserver) {
-    for (const TenantId& tenant : tenants) {
+  for (const auto& [pageserver, shards] : shards_by_pageserver) {
+    for (const ShardId& shard : shards) {
       if (!clients::check_pageserver(cluster.config, pageserver)) break;
-      HELIUM_TRY(drop_tenant_at(cluster, tenant, pageserver));
+      HELIUM_TRY(drop_shard_at(cluster, shard, pageserver));
     }
   }
   return {};

@@ -7,7 +7,7 @@
 namespace helium::control {
 
 Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_version, CopyStep step) {
-  if (tenant.moving_to) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
+  if (tenant.is_moving()) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
   const auto id = random_id<TimelineId>();
   state::TimelineConfig& timeline = tenant.timelines.emplace_back(
       state::TimelineConfig{.id = id, .pg_version = pg_version, .creation = state::PendingCreation(), .copy_root = id});

@@ -18,7 +18,7 @@ Status plan_upgrade(state::TenantConfig& tenant, Operation& operation, TimelineI
                 fmt::format("branch '{}' already has PostgreSQL {}", old_timeline.branch_name, old_timeline.pg_version),
                 "Choose a newer version. To undo an upgrade, restore the branch from its backup branch.");
   }
-  if (tenant.moving_to) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
+  if (tenant.is_moving()) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
   if (name.empty()) {
     const int version = options.is_dry_run ? options.pg_version : old_timeline.pg_version;
     const std::string base = fmt::format("{}_pg{}", old_timeline.branch_name, version);

@@ -30,10 +30,23 @@ struct ClusterRecord {
 };
 HELIUM_FIELD_LIST(ClusterRecord, default_tenant, deletions)
 
-HELIUM_FIELD_LIST(TenantConfig, id, pageserver, moving_to, left_at, (name, project.name),
-                  (created_at, project.created_at), (updated_at, project.updated_at), (deleted, project.deleted),
-                  (is_purging, project.is_purging), (default_branch, project.default_branch),
-                  (stores_passwords, project.stores_passwords), (settings, project.settings), assignment)
+HELIUM_FIELD_LIST(ShardConfig, pageserver, moving_to, left_at, assignment)
+HELIUM_FIELD_LIST(Project, name, created_at, updated_at, deleted, is_purging, default_branch, stores_passwords,
+                  settings)
+
+// The names of the fields of a shard other than 0 end in its number, as in "pageserver.3".
+template <field_codec::Is<TenantConfig> Tenant>
+void visit_fields(Tenant& tenant, auto&& visit) {
+  visit("id", tenant.id);
+  visit_fields(tenant.shards.at(0), visit);
+  visit_fields(tenant.project, visit);
+  visit("shard_map", tenant.shard_map);
+  if constexpr (!std::is_const_v<Tenant>) tenant.shards.resize(tenant.shard_map.count());
+  for (size_t number = 1; number < tenant.shards.size(); ++number) {
+    visit_fields(tenant.shards[number],
+                 [&](const char* name, auto& value) { visit(fmt::format("{}.{}", name, number), value); });
+  }
+}
 
 HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members,
                   confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, first_copy_lsn,
@@ -45,9 +58,9 @@ HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_ve
 
 // Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
 struct ColumnWriter {
-  std::vector<std::pair<const char*, std::string>> values;
+  std::vector<std::pair<std::string, std::string>> values;
 
-  void operator()(const char* name, const auto& value) { values.emplace_back(name, encode(value)); }
+  void operator()(std::string_view name, const auto& value) { values.emplace_back(name, encode(value)); }
 
   static std::string encode(const std::string& value) { return escape_value(value); }
   static std::string encode(const auto& value) { return to_string(value); }
@@ -56,6 +69,9 @@ struct ColumnWriter {
   static std::string encode(const ProjectSettings& value) { return encode(encode_project_settings(value)); }
   static std::string encode(const Instant& value) {
     return value ? fmt::format("{} {}", value.at, value.uptime_ms) : "";
+  }
+  static std::string encode(const ShardMap& map) {
+    return fmt::format("{} {} {} {}", map.epoch, map.stripe_blocks, enum_name(map.phase), encode(map.splits));
   }
   static std::string encode(const PendingCreation& value) {
     return fmt::format("{} {} {}", encode(value.ancestor_lsn), encode(value.exact), encode(value.data_checksums));
@@ -138,6 +154,17 @@ class ColumnReader {
   bool parse(TimelineId& value) { return assign_if_ok(parse_timeline_id(next_word()), value); }
   bool parse(TenantTimelineId& value) { return parse(value.tenant) && parse(value.timeline); }
   bool parse(Instant& value) { return remaining_.empty() || (parse(value.at) && parse(value.uptime_ms)); }
+  bool parse(SplitPhase& value) {
+    const std::string_view name = next_word();
+    for (const SplitPhase each : {SplitPhase::kNone, SplitPhase::kCopying, SplitPhase::kSwitching}) {
+      if (enum_name(value = each) == name) return true;
+    }
+    return false;
+  }
+  bool parse(ShardMap& map) {
+    map.splits.clear();
+    return parse(map.epoch) && parse(map.stripe_blocks) && parse(map.phase) && parse(map.splits) && map.check();
+  }
   bool parse(PendingCreation& value) {
     return parse(value.ancestor_lsn) && parse(value.exact) && parse(value.data_checksums);
   }
@@ -174,7 +201,8 @@ std::string encode_columns(const T& object) {
     const auto& [name, value] = writer.values[i];
     // The defaults of these two may change in a later release, so they are always written.
     const bool is_required = name == std::string_view("pg_version") || name == std::string_view("pageserver");
-    if (is_required || value != defaults.values[i].second) body += fmt::format("{} {}\n", name, value);
+    const bool is_default = i < defaults.values.size() ? value == defaults.values[i].second : value.empty();
+    if (is_required || !is_default) body += fmt::format("{} {}\n", name, value);
   }
   if constexpr (requires { object.unknown_columns; }) body += object.unknown_columns;
   return body;
