@@ -251,6 +251,54 @@ paths:
                   operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
         default: {$ref: '#/components/responses/Error'}
 
+  /projects/{project_id}/split:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Projects]
+      summary: Split a project into more shards
+      description: The split runs in the background. If one to the same number of shards is running, the response describes that one.
+      x-key: operator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [shards]
+              properties:
+                shards: {type: integer, description: 'The new number of shards: 2, 4, 8 or 16.'}
+      responses:
+        '202':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {split: {$ref: '#/components/schemas/Split'}}}
+        default: {$ref: '#/components/responses/Error'}
+    get:
+      tags: [Projects]
+      summary: Get the latest split of a project
+      description: The status is 404 if the project has never been split.
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {split: {$ref: '#/components/schemas/Split'}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Projects]
+      summary: Cancel the split of a project
+      description: The status is 409 if no split is running, or if it is committed. A commit that is already under way can still succeed.
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {split: {$ref: '#/components/schemas/Split'}}}
+        default: {$ref: '#/components/responses/Error'}
+
   /projects/{project_id}/connection_uri:
     parameters: [{$ref: '#/components/parameters/project_id'}]
     get:
@@ -4150,6 +4198,28 @@ components:
         owner_id: {type: string, description: The account that owns the project.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
+    Split:
+      type: object
+      required: [status, former_shards, shards, is_automatic, is_committed, created_at]
+      properties:
+        status: {type: string, enum: [running, finished, canceled, failed], description: A canceled or failed split has changed nothing.}
+        former_shards: {type: integer, description: The number of shards before the split.}
+        shards: {type: integer, description: The number of shards after it.}
+        is_automatic: {type: boolean, description: Whether the size of the project has caused it.}
+        is_committed: {type: boolean, description: Whether it is too late to cancel it.}
+        progress:
+          type: object
+          description: Present while the split runs.
+          properties:
+            message: {type: string, description: 'What it is doing, and how much is left.'}
+        error:
+          type: object
+          description: Present if the split has failed, or if its last step must be retried.
+          properties:
+            message: {type: string, description: The reason.}
+        created_at: {type: string, format: date-time, description: The time of the request.}
+        ended_at: {type: string, format: date-time, description: The time of its end.}
+
     ProjectSettings:
       type: object
       properties:

@@ -70,7 +70,6 @@ bool has_running_status(const json& object) {
 }
 
 Result<json> poll_job(const ApiClient& api, json object, const JobPolling& polling) {
-  constexpr Timeout kPollInterval{50};  // This matters only for a route that does not support "wait".
   ProgressLine line;
   while (has_running_status(object)) {
     if (was_interrupted.exchange(false)) {
@@ -82,7 +81,7 @@ Result<json> poll_job(const ApiClient& api, json object, const JobPolling& polli
     const PollClock::time_point start = PollClock::now();
     HELIUM_ASSIGN(const json response, api.get(polling.path + "?wait=0.5"));
     object = response.at(polling.field);
-    if (has_running_status(object)) std::this_thread::sleep_until(start + kPollInterval);
+    if (has_running_status(object)) std::this_thread::sleep_until(start + polling.interval);
   }
   if (polling.cancels_after_end && was_interrupted.exchange(false)) HELIUM_TRY(polling.cancel());
   if (was_interrupted.exchange(false)) print_progress("The work ended before it could be canceled.");

@@ -13,6 +13,7 @@ struct JobPolling {
   std::string field;  // The field of the response that has the object, such as "diff".
   std::function<Status()> cancel;
   bool cancels_after_end = false;  // Calls `cancel` even if the work has just ended, because more work would follow.
+  Timeout interval{50};            // This matters only for a route that does not support "wait".
 };
 
 // Polls until the work has ended, and returns the object. The first SIGINT or SIGTERM calls `cancel` and goes

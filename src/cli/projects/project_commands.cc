@@ -3,6 +3,7 @@
 
 #include <sstream>
 
+#include "cli/changes/job_wait.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/state/names.h"
@@ -203,6 +204,42 @@ Status upgrade_project(const ApiClient& api, const UpgradeArguments& arguments) 
                                             name, arguments.pg_version, old_version, field_text(backup, "name")));
 }
 
+struct SplitArguments {
+  std::string project;
+  std::optional<int> shards;
+  bool cancels = false, returns_at_once = false;
+};
+
+Status split_project(const ApiClient& api, const SplitArguments& arguments) {
+  if (arguments.shards.has_value() == arguments.cancels)
+    return fail(ErrorCode::kInvalid, "pass either --shards or --cancel");
+  HELIUM_ASSIGN(const ProjectClient project, open_project(api, arguments.project));
+  const std::string path = project.path + "/split", &name = project.project_name;
+  HELIUM_ASSIGN(const json response, arguments.cancels ? api.request("DELETE", path)
+                                                       : api.request("POST", path, {{"shards", *arguments.shards}}));
+  if (arguments.returns_at_once)
+    return print_result(response.at("split"), fmt::format("The split of project '{}' {}.", name,
+                                                          arguments.cancels ? "is being canceled" : "has begun"));
+  const auto cancel = [&] {
+    // A committed split refuses, and the command then waits for its end.
+    if (const Result<json> sent = api.request("DELETE", path); !sent) print_progress("{} ...", sent.error().message);
+    return Status();
+  };
+  Result<json> split = wait_for_job(api, response.at("split"),
+                                    {.path = path, .field = "split", .cancel = cancel, .interval = Timeout(250)});
+  if (!split) {
+    split.error().hint = "The split continues. Run this command again to wait for it.";
+    return fail(split.error());
+  }
+  if (split->at("status") == "failed") return fail(ErrorCode::kInvalid, field_text(split->at("error"), "message"));
+  if (split->at("status") == "canceled") {
+    if (!arguments.cancels) return fail(ErrorCode::kCanceled, "the split was canceled, and nothing was changed");
+    return print_result(*split, fmt::format("Canceled the split of project '{}'.", name));
+  }
+  if (arguments.cancels) return fail(ErrorCode::kInvalid, "the split finished before it could be canceled");
+  return print_result(*split, fmt::format("Project '{}' now has {} shards.", name, field_text(*split, "shards")));
+}
+
 }  // namespace
 
 Action prepare_action(const Command& command, std::function<Status(const ProjectClient&)> action) {
@@ -272,6 +309,16 @@ void add_project_commands(CommandLine& line) {
       .flag("--force", upgrade.is_forced,
             "Upgrade although unlogged tables lose their rows, replication slots are dropped, or subscriptions "
             "are disabled.");
+
+  static SplitArguments split;
+  add_command(group, "split",
+              "Divide a project's storage into more shards, which several pageservers can serve. Its endpoints keep "
+              "running. A finished split cannot be undone.",
+              [](const ApiClient& api) { return split_project(api, split); })
+      .nonempty("project", split.project, required_name, kRequired)
+      .option("--shards", split.shards, "New number of shards: 2, 4, 8 or 16.")
+      .flag("--cancel", split.cancels, "Cancel the running split, unless it is committed. Ctrl-C does the same.")
+      .flag("--no-wait", split.returns_at_once, "Return at once, while the work continues.");
   add("delete", "Delete a project. By default, you can recover it for 7 days.", delete_project)
       .nonempty("project", options.name, required_name, kRequired);
   add("recover", "Recover a deleted project.", recover_project)

@@ -55,6 +55,7 @@ Routes endpoint_routes();
 Routes catalog_routes();
 Routes snapshot_routes();
 Routes upgrade_routes();
+Routes split_routes();
 Routes schedule_routes();
 Routes consumption_routes();
 Routes jwks_routes();

@@ -6,6 +6,7 @@
 #include "control/api/console/background.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/meters.h"
+#include "control/core/operations/split.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/unit_meter.h"
 #include "control/features/webhooks/dispatcher.h"
@@ -94,6 +95,7 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       },
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
+  control::add_split_reconciler(engine);
   add_refresh_reconciler(engine);
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
 

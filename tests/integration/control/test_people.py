@@ -31,7 +31,8 @@ LOWEST_ROLE = {
     "admin": r".*/webhooks.*|.*/approve|PUT .*/merge_rules|(PATCH|DELETE) .*/source|.*/source/cutover"
              r"|(PATCH|DELETE) /projects/{project_id}|POST /projects/{project_id}/recover|.*/logs/(query|.*/values)|.*/enable"
              r"|PATCH /organizations/{org_id}|.* /organizations/{org_id}/(members/.*|invitations.*|audit_log|api_keys.*)",
-    "operator": r".* /(cluster|sso|audit_log|organizations|users|users/{user_id})|DELETE /organizations/{org_id}|.*/editor_role|DELETE /sources/.*",
+    "operator": r".* /(cluster|sso|audit_log|organizations|users|users/{user_id})|DELETE /organizations/{org_id}|.*/editor_role|DELETE /sources/.*"
+                r"|.*/split",
 }
 
 

@@ -46,6 +46,10 @@ PG_DISTRIB_DIR = pathlib.Path(subprocess.run([ROOT / "scripts" / "pg_versions", 
 # A cache of the images that pageservers made with initdb. Reusing one saves a cluster a second of CPU time.
 INITDB_IMAGES = BIN.parent / "initdb_images"
 
+# HELIUM_TEST_SHARDS=4 gives each project of a cluster with an object store that many shards. The stripes are so small that
+# even the catalogs are on all of them.
+SHARDS = int(os.environ.get("HELIUM_TEST_SHARDS", 1))
+
 PORTS_PER_CLUSTER = 44
 _port_blocks = itertools.count()
 
@@ -328,7 +332,11 @@ class Cluster:
                 "--endpoint-port", str(self.endpoint_port)]
 
     def init(self):
-        return self.helium("init", *self.port_options(), *self.auth_options, *self.quorum_options(), *self.init_options)
+        return self.helium("init", *self.port_options(), *self.auth_options, *self.quorum_options(), *self.shard_options(), *self.init_options)
+
+    def shard_options(self):
+        is_chosen = "--initial-shards" in self.init_options
+        return [] if SHARDS == 1 or is_chosen else ["--initial-shards", str(SHARDS), "--stripe-blocks", "2"]
 
     def quorum_options(self):
         return ["--num-safekeepers", "3"] if self.has_quorum and "--num-safekeepers" not in self.init_options else []

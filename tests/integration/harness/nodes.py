@@ -29,7 +29,7 @@ class NodeCluster(Cluster):
         self.host = self.add_host("a")
         everywhere = "::" if network.ipv6 else "0.0.0.0"
         self.helium("init", "--no-pgpass", "--object-store", f"s3://{s3_server.bucket}/cluster", "--s3-endpoint", s3_server.endpoint,
-                    "--api-host", everywhere, "--proxy-host", everywhere, *self.quorum_options(), *init_options)
+                    "--api-host", everywhere, "--proxy-host", everywhere, *self.quorum_options(), *self.shard_options(), *init_options)
         self.copy_initdb_images(self.host, 1)
         self.helium("start")
         self.api = Api(self, self.helium("api-key", "create", "tests").splitlines()[-1])

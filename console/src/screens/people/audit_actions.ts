@@ -38,6 +38,7 @@ const ACTIONS: Record<string, string> = {
   ':branch/recover': 'Recover a branch',
   ':branch/restore': 'Restore a branch',
   ':project/recover': 'Recover a project',
+  ':project/split': 'Split a project, or cancel its split',
   ':snapshot/restore': 'Restore a snapshot',
   anonymize: 'Anonymize a branch',
   ':merge_request/approve': 'Approve a merge request',

@@ -2,6 +2,7 @@
 
 #include "common/base/text/fields.h"
 #include "control/clients/storage_api.h"
+#include "control/controller/split_requests.h"
 #include "control/store/documents.h"
 
 namespace helium::api {
@@ -82,7 +83,9 @@ Status StorageUsageRecorder::run_round(state::Cluster& cluster) {
     if (!report && report.error().code == ErrorCode::kTimeout) hung_pageservers.insert(tenant->shards[0].pageserver);
     if (!report || !report->contains("timelines")) continue;  // A later round counts the same WAL.
     HELIUM_ASSIGN(StorageUsage usage, load_storage_usage(cluster, id));
-    if (!add_storage_report(*tenant, report->at("timelines"), usage)) continue;
+    const bool has_changed = add_storage_report(*tenant, report->at("timelines"), usage);
+    (void)controller::review_shards(cluster, id);  // It reloads the tenants. A later round repeats it.
+    if (!has_changed) continue;
     HELIUM_TRY(cluster.state().put(
         std::vector<state::Document>{{kStorageUsageKind, to_string(id), to_string(id), json_text(usage)}}));
     note_running(id);

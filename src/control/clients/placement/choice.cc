@@ -18,6 +18,18 @@ namespace {
 
 constexpr const char* kAvoidedDaemonsId = "avoided_daemons";
 
+std::vector<uint64_t> pageservers_that_take_work(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  const AvoidedDaemons avoided = load_avoided_daemons(cluster);
+  std::vector<uint64_t> ids = config.pageservers_by_shard_count();
+  std::erase_if(ids, [&](uint64_t id) {
+    const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
+    return node == nullptr || node->status != state::NodeStatus::kActive || avoided.pageservers.contains(id) ||
+           election::is_node_stopping(cluster, node->id);
+  });
+  return ids;
+}
+
 }  // namespace
 
 state::Document avoided_daemons_document(const AvoidedDaemons& avoided) {
@@ -67,15 +79,11 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
   return chosen;
 }
 
-std::vector<uint64_t> pageservers_that_take_work(const state::Cluster& cluster) {
-  const state::ClusterConfig& config = cluster.config;
-  const AvoidedDaemons avoided = load_avoided_daemons(cluster);
-  std::vector<uint64_t> ids = config.pageservers_by_shard_count();
-  std::erase_if(ids, [&](uint64_t id) {
-    const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
-    return node == nullptr || node->status != state::NodeStatus::kActive || avoided.pageservers.contains(id) ||
-           election::is_node_stopping(cluster, node->id);
-  });
+std::vector<uint64_t> responding_pageservers_for_new_shards(const state::Cluster& cluster) {
+  std::vector<uint64_t> ids;
+  for (const uint64_t id : pageservers_that_take_work(cluster)) {
+    if (ids.size() < pg::kShardsMax && check_pageserver(cluster.config, id)) ids.push_back(id);
+  }
   return ids;
 }
 

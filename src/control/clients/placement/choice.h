@@ -26,8 +26,9 @@ AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster);  // It is em
 // they are up to three, and one that is avoided or draining is among them only if its node is needed. Does no I/O.
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided);
 
-// Returns the pageservers that are neither avoided nor draining, those with the fewest shards first.
-std::vector<uint64_t> pageservers_that_take_work(const state::Cluster& cluster);
+// Returns the pageservers that respond and are neither avoided nor draining, those with the fewest shards first.
+// Blocks.
+std::vector<uint64_t> responding_pageservers_for_new_shards(const state::Cluster& cluster);
 // Returns the responding pageserver with the fewest shards, preferring those that are neither avoided nor draining.
 // Blocks, and returns the error of a pageserver if none responds.
 Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster);

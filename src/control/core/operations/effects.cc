@@ -23,6 +23,7 @@
 #include "control/core/endpoints/ports.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/wake.h"
+#include "control/core/operations/split.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
 #include "control/features/backup/state_upload.h"
@@ -309,6 +310,8 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation, co
   maybe_crash("before", step.kind);
   if (failpoint_is_set(Failpoint::kOperationsFail)) return fail(ErrorCode::kUnavailable, "a failpoint is set");
   if (handler.before_each_step) HELIUM_TRY(handler.before_each_step(cluster, operation));
+  if (step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kCopySource)
+    HELIUM_TRY(create_initial_shards(cluster, id.tenant));
   Result<Lsn> outcome;
   Status done;
   if (step.kind == StepKind::kCreateTimeline)

@@ -1,0 +1,245 @@
+#include "control/core/operations/split.h"
+
+#include <thread>
+
+#include "common/base/failpoint.h"
+#include "common/base/log.h"
+#include "common/base/threads/backoff.h"
+#include "control/clients/assignment.h"
+#include "control/clients/placement/choice.h"
+#include "control/clients/shards.h"
+#include "control/clients/timelines.h"
+#include "control/core/operations/migration.h"
+#include "control/core/operations/named_lock.h"
+#include "control/features/backup/state_upload.h"
+#include "control/store/documents.h"
+
+namespace helium::control {
+namespace {
+
+constexpr const char* kSplitKind = "split";
+constexpr const char* kRunningSplitLabel = "running_split";
+// A new shard is attached empty. The timeout is short, so that a pageserver that hangs does not delay a cancellation.
+constexpr Timeout kNewShardAttachTimeout = std::chrono::seconds(10);
+
+// Applies `change` to the tenant and its split in one commit.
+Status update_split(state::Cluster& cluster, const TenantId& id,
+                    const std::function<Status(state::TenantConfig&, Split&)>& change) {
+  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(config, to_string(id)));
+    HELIUM_ASSIGN(Split split, load_split(cluster, id));
+    HELIUM_TRY(change(*tenant, split));
+    if (!split.is_running()) split.ended_at = state::unix_millis();
+    state::Document document{kSplitKind, to_string(id), to_string(id), json_text(split)};
+    if (split.is_running()) document.labels = {kRunningSplitLabel};
+    cluster.stage(std::move(document));
+    return {};
+  });
+}
+
+Status end_split(state::Cluster& cluster, const TenantId& id, SplitStatus status, const std::string& error = "") {
+  log::info("a split has ended", {{"tenant", id}, {"status", enum_name(status)}, {"error", error}});
+  return update_split(cluster, id, [&](state::TenantConfig&, Split& split) {
+    split.status = status;
+    split.error = error;
+    return Status();
+  });
+}
+
+// Copies the map that shard 0 has reported into the state.
+Status store_shard_map(state::Cluster& cluster, const TenantId& id, const ShardMap& map) {
+  const state::TenantConfig& before = *cluster.config.find_tenant(id);
+  if (map.epoch <= before.shard_map.epoch)
+    return fail(ErrorCode::kUnavailable, fmt::format("shard 0 reports the outdated shard map {}", map.epoch));
+  // Only a map without these shards proves that a cancellation has won against the commit.
+  const auto kept = std::ranges::mismatch(map.splits, before.shard_map.splits).in1 - map.splits.begin();
+  clients::remove_deleted_shards(cluster.config, before, static_cast<uint32_t>(kept));
+  return update_split(cluster, id, [&](state::TenantConfig& tenant, Split& split) {
+    if (map.epoch <= tenant.shard_map.epoch) return Status();
+    std::erase_if(split.pageservers, [&](uint64_t each) { return !cluster.config.find_pageserver(each); });
+    if (split.pageservers.empty()) split.pageservers = {tenant.shards[0].pageserver};
+    std::erase_if(split.attached, [&](uint32_t number) { return number >= kept; });
+    split.has_begun |= map.count() > split.former_shards;
+    clients::set_shard_map(tenant, map, split.pageservers);
+    return Status();
+  });
+}
+
+Status attach_new_shards(state::Cluster& cluster, const TenantId& id, const Split& split, const ShardMap& map) {
+  Status first_error;
+  std::set<uint32_t> attached;
+  std::set<uint64_t> failed_pageservers;
+  for (uint32_t number = split.former_shards; number < map.count(); ++number) {
+    const state::ShardConfig* shard = cluster.config.find_shard(map.shard(id, number));
+    // A migration or a failover attaches the shard itself.
+    if (split.attached.contains(number) || shard == nullptr || shard->moving_to) continue;
+    const uint64_t pageserver = shard->pageserver;
+    if (failed_pageservers.contains(pageserver)) continue;
+    const Status status = clients::attach_shard(cluster, map.shard(id, number), pageserver, kNewShardAttachTimeout);
+    hit_failpoint(Failpoint::kControlDiesAt, "after split attach");
+    if (status) attached.insert(number);
+    if (!status) failed_pageservers.insert(pageserver);
+    if (first_error) first_error = status;
+  }
+  if (attached.empty()) return first_error;
+  HELIUM_TRY(update_split(cluster, id, [&](state::TenantConfig&, Split& stored) {
+    stored.attached.insert(attached.begin(), attached.end());
+    return Status();
+  }));
+  return first_error;
+}
+
+Status begin_at_shard_zero(state::Cluster& cluster, const TenantId& id, const Split& split, const ShardMap& map) {
+  hit_failpoint(Failpoint::kControlDiesAt, "before split begin");
+  const auto begun = clients::begin_split(cluster.config, id, map, split.shards);
+  hit_failpoint(Failpoint::kControlDiesAt, "after split begin");
+  if (begun || begun.error().code != ErrorCode::kInvalid) return without_value(begun);
+  return end_split(cluster, id, SplitStatus::kFailed, begun.error().full_text());
+}
+
+Status prepare_to_finish(const state::Cluster& cluster, const TenantId& id) {
+  // A major upgrade reads all blocks with the routes of its start.
+  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, id));
+  if (std::ranges::any_of(open, [](const Operation& each) { return each.find_step(StepKind::kUpgrade) != nullptr; }))
+    return fail(kObjectLocked, "an upgrade of PostgreSQL is reading from the former shards");
+  return backup::upload_state(cluster);
+}
+
+// Performs the next step of a running split. Returns false if the split must wait for its new shards.
+Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, const Split& split) {
+  using enum clients::SplitOrder;
+  HELIUM_ASSIGN(const clients::TenantShards reported, clients::get_shards(cluster.config, id));
+  const ShardMap& map = reported.map;
+  const auto send = [&](clients::SplitOrder order) -> Status {
+    hit_failpoint(Failpoint::kControlDiesAt, "before split " + enum_name(order));
+    HELIUM_TRY(clients::send_split_order(cluster.config, id, order, map.epoch));
+    hit_failpoint(Failpoint::kControlDiesAt, "after split " + enum_name(order));
+    return {};
+  };
+  if (map != cluster.config.find_tenant(id)->shard_map) {
+    HELIUM_TRY(store_shard_map(cluster, id, map));
+  } else if (map.phase == SplitPhase::kCopying && split.is_canceling) {
+    HELIUM_TRY(send(kCancel));
+  } else if (map.phase == SplitPhase::kCopying) {
+    HELIUM_TRY(attach_new_shards(cluster, id, split, map));
+    const auto is_copying = [&](const clients::ShardStatus& each) {
+      return each.id.number >= split.former_shards && (each.missing_timelines > 0 || each.unfiltered_bytes > 0);
+    };
+    if (!reported.is_ready && std::ranges::any_of(reported.shards, is_copying)) return false;
+    // For a commit, shard 0 requests new reports, so it can succeed before `is_ready` is set.
+    const Status committed = send(kCommit);
+    if (!committed && committed.error().code == ErrorCode::kUnavailable && !reported.is_ready) return false;
+    HELIUM_TRY(committed);
+  } else if (map.count() > split.former_shards) {
+    // If the state is from an earlier time, even a finished split needs the attaches and the routes.
+    HELIUM_TRY(attach_new_shards(cluster, id, split, map));
+    HELIUM_TRY(notify_computes(cluster, id));
+    if (map.phase == SplitPhase::kSwitching) HELIUM_TRY(prepare_to_finish(cluster, id));
+    HELIUM_TRY(map.phase == SplitPhase::kSwitching ? send(kFinish) : end_split(cluster, id, SplitStatus::kFinished));
+  } else if (split.has_begun) {
+    HELIUM_TRY(end_split(cluster, id, SplitStatus::kCanceled));
+  } else {
+    // A split that is being canceled begins too. That uses up the epoch, which an earlier order could still take.
+    HELIUM_TRY(begin_at_shard_zero(cluster, id, split, map));
+  }
+  return true;
+}
+
+// Performs steps until the split has ended, must wait, or fails. Returns true if it has ended.
+Result<bool> advance_split(state::Cluster& cluster, const TenantId& id) {
+  constexpr int kStepsMax = 16;
+  const NamedLock lock("the split of " + to_string(id), Timeout(0));
+  for (int step = 0; lock && step < kStepsMax; ++step) {
+    HELIUM_TRY(cluster.refresh());
+    HELIUM_ASSIGN(const Split split, load_split(cluster, id));
+    const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+    if (!split.is_running() || tenant == nullptr || tenant->project.is_purging) return true;
+    const Result<bool> has_advanced = perform_split_step(cluster, id, split);
+    if (const std::string error = has_advanced ? "" : has_advanced.error().full_text(); error != split.error) {
+      if (!has_advanced) log::info("a step of a split will be retried", {{"tenant", id}, {"error", error}});
+      HELIUM_TRY(update_split(cluster, id, [&](state::TenantConfig&, Split& stored) {
+        if (stored.is_running()) stored.error = error;
+        return Status();
+      }));
+    }
+    if (!has_advanced.value_or(false)) return has_advanced;
+  }
+  return false;
+}
+
+}  // namespace
+
+Result<Split> load_split(const state::Cluster& cluster, const TenantId& tenant) {
+  return load_document<Split>(cluster, kSplitKind, to_string(tenant));
+}
+
+Status store_new_split(state::Cluster& cluster, const TenantId& id, Split split) {
+  split.created_at = state::unix_millis();
+  return update_split(cluster, id, [&](state::TenantConfig& tenant, Split& stored) -> Status {
+    if (stored.is_running() || tenant.shard_map.former_count() != split.former_shards)
+      return fail(kObjectConflict, "another split of the project has begun", "Wait for it, or cancel it.");
+    stored = split;
+    return {};
+  });
+}
+
+Status cancel_split(state::Cluster& cluster, const TenantId& id) {
+  return update_split(cluster, id, [](state::TenantConfig& tenant, Split& split) -> Status {
+    if (!split.is_running()) return fail(kObjectConflict, "no split of the project is running");
+    if (tenant.shard_map.serving_count() > split.former_shards)
+      return fail(kObjectConflict, "the split is committed, so it can no longer be canceled");
+    split.is_canceling = true;
+    return {};
+  });
+}
+
+Status resume_unknown_split(state::Cluster& cluster, const TenantId& id, ShardMap map) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  return store_new_split(cluster, id,
+                         {.status = SplitStatus::kRunning,
+                          .former_shards = tenant->shard_map.former_count(),
+                          .shards = map.count(),
+                          .pageservers = clients::responding_pageservers_for_new_shards(cluster),
+                          .has_begun = true});
+}
+
+void continue_split(Engine& engine, const TenantId& tenant) {
+  engine.start_task({"splits"}, to_string(tenant),
+                    [tenant](state::Cluster& cluster) { (void)advance_split(cluster, tenant); });
+}
+
+void add_split_reconciler(Engine& engine) {
+  engine.add_reconciler("splits", std::chrono::seconds(1), [&engine](state::Cluster& cluster) -> Status {
+    HELIUM_ASSIGN(const std::vector<state::Document> running,
+                  cluster.state().records().select({.kind = kSplitKind, .label = kRunningSplitLabel}));
+    for (const state::Document& each : running) continue_split(engine, parse_tenant_id(each.id).value_or(TenantId()));
+    return {};
+  });
+}
+
+Status create_initial_shards(state::Cluster& cluster, const TenantId& id) {
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+  const uint32_t count = cluster.config.control.initial_shards;
+  if (count == 1 || !cluster.object_store() || tenant == nullptr || tenant->timelines.size() != 1 ||
+      !tenant->timelines.front().creation)
+    return {};
+  HELIUM_TRY(clients::create_empty_tenant(cluster.config, id));
+  HELIUM_ASSIGN(const Split split, load_split(cluster, id));
+  if (split.status == SplitStatus::kNone) {
+    HELIUM_TRY(store_new_split(cluster, id,
+                               {.status = SplitStatus::kRunning,
+                                .shards = count,
+                                .pageservers = clients::responding_pageservers_for_new_shards(cluster)}));
+  }
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  for (int attempt = 0;; ++attempt) {
+    const Result<bool> has_ended = advance_split(cluster, id);
+    if (has_ended.value_or(false)) return {};
+    if (std::chrono::steady_clock::now() >= deadline)
+      return fail(ErrorCode::kTimeout, "could not create the shards of the project: " +
+                                           (has_ended ? "they are not ready" : has_ended.error().message));
+    std::this_thread::sleep_for(Backoff(Timeout(5), Timeout(200)).at(attempt));
+  }
+}
+
+}  // namespace helium::control
