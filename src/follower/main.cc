@@ -32,9 +32,9 @@ void add_routes(http::Server& server, Exchange& exchange, WalSink& sink) {
     return http::Response{200, report.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
   });
   server.route("PUT", "/v1/pageserver", [&](const http::Request& request) {
-    const Result<std::vector<HostPort>> pageservers = agent::parse_pageservers(request.body);
-    if (pageservers) sink.set_pageservers(*pageservers);
-    return pageservers ? http::Response{200, "{}"} : http::error_response(pageservers.error());
+    const Result<agent::ShardRoutes> routes = agent::parse_shard_routes(request.body);
+    const Status updated = routes ? sink.update_routes(*routes) : fail(routes.error());
+    return updated ? http::Response{200, "{}"} : http::error_response(updated.error());
   });
   server.route("PUT", "/v1/suspend_timeout", [](const http::Request&) { return http::Response{200, "{}"}; });
 }

@@ -8,6 +8,7 @@
 #include "common/base/text/json.h"
 #include "common/http/socket_address.h"
 #include "common/wire/endpoint_sockets.h"
+#include "common/state/shard_routes.h"
 #include "common/state/source_endpoints.h"
 
 namespace helium::state {
@@ -42,15 +43,10 @@ HELIUM_REQUIRED_FIELDS(ApiSettings, label, created_at, updated_at, suspend_timeo
                        is_disabled)
 
 json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
-  json fields;
-  const auto add = [&](const char* field, const PageserverConfig& pageserver) {
-    fields[field] = to_string(config.advertised_address(pageserver));
-    if (!endpoint.is_primary()) fields["pageserver_apis"].push_back(to_string(config.http_address(pageserver)));
-  };
-  add("pageserver", config.pageserver_of(endpoint.tenant));
-  const ShardConfig* shard = config.find_shard(endpoint.tenant);
-  if (shard && shard->destination() != shard->pageserver)
-    add("next_pageserver", *config.find_pageserver(*shard->moving_to));
+  json fields = shard_routes_field(config, endpoint.tenant, RouteAddresses::kAdvertised);
+  if (endpoint.is_primary()) return fields;
+  for (const PageserverConfig& pageserver : owner_and_destination(config, endpoint.tenant))
+    fields["pageserver_apis"].push_back(to_string(config.http_address(pageserver)));
   return fields;
 }
 

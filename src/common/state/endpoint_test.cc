@@ -45,7 +45,7 @@ TEST(Endpoint, RoundTrip) {
 TEST(Endpoint, RegistrationNamesStorageAndOnlyTheTimelinesMembers) {
   const Sample s = sample_endpoint();
   const auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
-  EXPECT_EQ(json["pageserver"], "127.0.0.1:64000");
+  EXPECT_EQ(json["shard_routes"]["shards"][0]["pageservers"][0], "127.0.0.1:64000");
   EXPECT_EQ(json["generation"], 4);
   ASSERT_EQ(json["safekeepers"].size(), 2u);
   EXPECT_EQ(json["safekeepers"][1]["id"], 3);
@@ -58,7 +58,7 @@ TEST(Endpoint, RegistrationHasTheAdvertisedAddresses) {
   s.config.safekeepers[2].advertised = {"10.0.0.3", 1, 2};
   s.config.pageservers[0].advertised = {"10.0.0.9", 3};
   const auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
-  EXPECT_EQ(json["pageserver"], "10.0.0.9:3");
+  EXPECT_EQ(json["shard_routes"]["shards"][0]["pageservers"][0], "10.0.0.9:3");
   EXPECT_EQ(json["safekeepers"][0]["host"], "127.0.0.1");
   EXPECT_EQ(json["safekeepers"][1]["host"], "10.0.0.3");
   EXPECT_EQ(json["safekeepers"][1]["pg_port"], 1);

@@ -111,12 +111,12 @@ void Compute::request_stop(StopMode mode) {
   wake();
 }
 
-void Compute::set_pageservers(std::vector<HostPort> pageservers) {
-  log::info("received new pageserver addresses",
-            {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
+Status Compute::update_routes(const ShardRoutes& routes) {
+  log::info("received new pageserver addresses", {{"shards", routes.shards.size()}});
   const MutexLock lock(mutex_);
-  pageservers_ = std::move(pageservers);
-  if (run_) run_->set_pageservers(pageservers_);
+  HELIUM_TRY(routes_.update(routes));
+  if (run_) run_->set_routes(routes_);
+  return {};
 }
 
 bool Compute::wait_ended(milliseconds timeout) {
@@ -354,7 +354,7 @@ Compute::Outcome Compute::run_once() {
   {
     const MutexLock lock(mutex_);
     run_ = current_run;
-    current_run->set_pageservers(pageservers_);
+    current_run->set_routes(routes_);
     state_.postgres_pid = 0;
   }
   ready_ = false;

@@ -69,8 +69,8 @@ class Compute {
 
   // Requests a stop and returns at once. An immediate stop overrides a fast one, but not the reverse.
   void request_stop(StopMode mode);
-  // Replaces the pageserver addresses of the spec, for the current run and later ones.
-  void set_pageservers(std::vector<HostPort> pageservers);
+  // Updates the routes of the spec, for the current run and later ones. Errors: those of ShardRoutes::update().
+  Status update_routes(const ShardRoutes& routes);
   // Waits until run() is about to return.
   bool wait_ended(std::chrono::milliseconds timeout);
 
@@ -164,7 +164,7 @@ class Compute {
   mutable Mutex mutex_;
   CondVar ended_changed_;
   State state_ GUARDED_BY(mutex_);
-  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.spec.pageservers;
+  ShardRoutes routes_ GUARDED_BY(mutex_) = options_.spec.shard_routes;
   std::shared_ptr<ComputeRun> run_ GUARDED_BY(mutex_);
   bool ended_ GUARDED_BY(mutex_) = false;
 };

@@ -50,9 +50,9 @@ class ComputeRun {
   Status prepare();
   void cancel();  // Makes prepare() return soon.
 
-  // Sets the pageserver addresses (see PageClient). Any thread may call it at any time.
-  void set_pageservers(const std::vector<HostPort>& pageservers) { read_services_.set_pageservers(pageservers); }
-  HostPort pageserver() const { return read_services_.pageserver(); }
+  // Sets the routes (see PageClient). Any thread may call it at any time.
+  void set_routes(const ShardRoutes& routes) { read_services_.set_routes(routes); }
+  std::vector<ReadServices::ShardStatus> shards() const { return read_services_.shards(); }
 
   // Returns the postgres command that this run will probably use, so that the process can be started early. Returns
   // nullopt if the command is not known yet. It becomes known early in prepare(), which then wakes the main loop. Any

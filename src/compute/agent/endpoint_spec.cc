@@ -91,16 +91,6 @@ Result<std::map<std::string, std::string>> parse_settings(const json& object) {
   return settings;
 }
 
-Result<std::vector<HostPort>> pageserver_fields(const json& object) {
-  std::vector<HostPort> pageservers;
-  for (const char* field : {"pageserver", "next_pageserver"}) {
-    if (!pageservers.empty() && !object.contains(field)) break;
-    HELIUM_ASSIGN(const std::string address, text_field(object, field));
-    HELIUM_ASSIGN(pageservers.emplace_back(), parse_host_port(address));
-  }
-  return pageservers;
-}
-
 Result<std::vector<HostPort>> address_list(const json& object, const char* field) {
   const json list = object.is_object() ? object.value(field, json::array()) : json();
   if (!list.is_array()) return field_error(field, "must be a list of host:port");
@@ -158,10 +148,6 @@ Result<double> seconds_field(const json& object, const char* field) {
 
 Result<double> parse_suspend_timeout(std::string_view text) { return seconds_field(try_parse_json(text), "seconds"); }
 
-Result<std::vector<HostPort>> parse_pageservers(std::string_view text) {
-  return pageserver_fields(try_parse_json(text));
-}
-
 Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char* field) {
   return address_list(try_parse_json(text), field);
 }
@@ -187,7 +173,7 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   spec.pg_address = pg_port != 0 ? HostPort{host, static_cast<uint16_t>(pg_port)} : HostPort{"", wire::kSocketOnlyPort};
   spec.http_address =
       http_port != 0 ? HostPort{host, static_cast<uint16_t>(http_port)} : http::socket_address(wire::kAgentHttpSocket);
-  HELIUM_ASSIGN(spec.pageservers, pageserver_fields(object));
+  HELIUM_ASSIGN(spec.shard_routes, parse_shard_routes(text));
   HELIUM_TRY(read_lag_limits(object, spec.lag_limits));
   if (object.contains("cache_bytes")) {
     HELIUM_ASSIGN(spec.cache_bytes, number_field(object, "cache_bytes", 1 << 20, INT64_MAX));

@@ -17,6 +17,7 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "compute/agent/pages/shard_routes.h"
 #include "compute/agent/wal/backpressure.h"
 #include "common/io/net.h"
 #include "common/wire/endpoint_mode.h"
@@ -76,7 +77,7 @@ struct EndpointSpec {
   HostPort pg_address;                    // where PostgreSQL listens; without a host, only on its Unix socket
   HostPort http_address;                  // where compute_ctl listens, which may be a Unix socket
   std::string host;                       // the address of this machine
-  std::vector<HostPort> pageservers;      // The tenant's pageserver, then the one that the tenant is moving to, if any.
+  ShardRoutes shard_routes;
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // The disk space that the cache may use. 0 derives it from the free disk space.
   WarmStartOptions warm_start;
@@ -103,8 +104,6 @@ struct EndpointSpec {
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
 // Parses {"seconds": n}.
 Result<double> parse_suspend_timeout(std::string_view json);
-// Parses the fields "pageserver" and "next_pageserver" of a JSON object.
-Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
 // Parses a field of a JSON object as a list of "host:port". Returns an empty list if the field is missing.
 Result<std::vector<HostPort>> parse_addresses(std::string_view json, const char* field);
 

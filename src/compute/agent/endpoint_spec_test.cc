@@ -13,21 +13,22 @@ namespace {
 using nlohmann::json;
 
 json good() {
-  return {{"name", "main"},
-          {"tenant_id", "9ef87a5bf0d92544f6fafeeb3239695c"},
-          {"timeline_id", "de200bd42b49cc1814412c7e592dd6e9"},
-          {"branch_name", "main"},
-          {"pg_version", 15},
-          {"pg_port", 55432},
-          {"http_port", 55433},
-          {"host", "127.0.0.1"},
-          {"pageserver", "127.0.0.1:64000"},
-          {"safekeepers",
-           {{{"id", 1}, {"host", "127.0.0.1"}, {"pg_port", 5454}, {"http_port", 7676}},
-            {{"id", 2}, {"host", "127.0.0.1"}, {"pg_port", 5455}, {"http_port", 7677}}}},
-          {"generation", 3},
-          {"pg_bin_dir", "/usr/lib/postgresql/15/bin"},
-          {"settings", {{"Work_Mem", "64MB"}, {"max_connections", 50}, {"jit", false}}}};
+  return {
+      {"name", "main"},
+      {"tenant_id", "9ef87a5bf0d92544f6fafeeb3239695c"},
+      {"timeline_id", "de200bd42b49cc1814412c7e592dd6e9"},
+      {"branch_name", "main"},
+      {"pg_version", 15},
+      {"pg_port", 55432},
+      {"http_port", 55433},
+      {"host", "127.0.0.1"},
+      {"shard_routes", {{"stripe_blocks", 128}, {"shards", {{{"split", 0}, {"pageservers", {"127.0.0.1:64000"}}}}}}},
+      {"safekeepers",
+       {{{"id", 1}, {"host", "127.0.0.1"}, {"pg_port", 5454}, {"http_port", 7676}},
+        {{"id", 2}, {"host", "127.0.0.1"}, {"pg_port", 5455}, {"http_port", 7677}}}},
+      {"generation", 3},
+      {"pg_bin_dir", "/usr/lib/postgresql/15/bin"},
+      {"settings", {{"Work_Mem", "64MB"}, {"max_connections", 50}, {"jit", false}}}};
 }
 
 TEST(EndpointSpec, EveryFieldIsRead) {
@@ -38,7 +39,7 @@ TEST(EndpointSpec, EveryFieldIsRead) {
   EXPECT_EQ(spec->pg_version, 15);
   EXPECT_EQ(spec->pg_address, (HostPort{"127.0.0.1", 55432}));
   EXPECT_EQ(spec->http_address, (HostPort{"127.0.0.1", 55433}));
-  EXPECT_EQ(spec->pageservers, (std::vector<HostPort>{{"127.0.0.1", 64000}}));
+  EXPECT_EQ(spec->shard_routes.shards.at(0).pageservers, (std::vector<HostPort>{{"127.0.0.1", 64000}}));
   ASSERT_EQ(spec->safekeepers.size(), 2u);
   EXPECT_EQ(spec->safekeepers[1], (SafekeeperAddress{2, {"127.0.0.1", 5455}, {"127.0.0.1", 7677}}));
   EXPECT_EQ(spec->generation, 3u);
@@ -47,7 +48,7 @@ TEST(EndpointSpec, EveryFieldIsRead) {
 }
 
 TEST(EndpointSpec, AMissingFieldIsNamed) {
-  for (const char* field : {"name", "tenant_id", "timeline_id", "pg_version", "pg_port", "http_port", "pageserver",
+  for (const char* field : {"name", "tenant_id", "timeline_id", "pg_version", "pg_port", "http_port", "shard_routes",
                             "safekeepers", "pg_bin_dir"}) {
     json spoiled = good();
     spoiled.erase(field);
@@ -65,7 +66,7 @@ TEST(EndpointSpec, ABadValueIsNamed) {
       {"pg_port", "55432"},
       {"pg_version", 13},
       {"tenant_id", "xy"},
-      {"pageserver", "nope"},
+      {"shard_routes", "nope"},
       {"safekeepers", json::array()},
       {"pg_bin_dir", "bin"},
       {"settings", json::array({1})},

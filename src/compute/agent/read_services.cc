@@ -45,7 +45,7 @@ Status ReadServices::connect(const WalRole& role, std::function<void()> on_fence
   const MutexLock lock(mutex_);
   if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
   PageClient::Options options{
-      .pageservers = pageservers_,
+      .routes = routes_,
       .timeline = spec_.timeline,
       .term = role.term(),
       .pg_version = spec_.pg_version,
@@ -82,30 +82,40 @@ std::vector<StorageWait> ReadServices::waits() const {
   if (const auto oldest = client().oldest_outstanding()) {
     const std::string waiters = describe_waiters(cache.waits, vfs::WaitKind::kPage);
     waits.push_back({"a page",
-                     fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->reason, waiters),
+                     fmt::format("the pageserver at {}: {}{}", to_string(oldest->pageserver), oldest->reason, waiters),
                      oldest->id, StorageWait::Delays::kPages});
   }
   if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kDiskSpace, &vfs::ProcessWait::kind);
       oldest != cache.waits.end()) {
-    waits.push_back(
-        {"free space in the cache",
-         fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}", to_string(pageserver()),
-                     format_size(cache.unstored_bytes), describe_waiters(cache.waits, vfs::WaitKind::kDiskSpace)),
-         static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
+    waits.push_back({"free space in the cache",
+                     fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}",
+                                 to_string(client().slowest_shard().pageserver()), format_size(cache.unstored_bytes),
+                                 describe_waiters(cache.waits, vfs::WaitKind::kDiskSpace)),
+                     static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
   }
   return waits;
 }
 
-void ReadServices::set_pageservers(const std::vector<HostPort>& pageservers) {
+void ReadServices::set_routes(const ShardRoutes& routes) {
   const MutexLock lock(mutex_);
-  pageservers_ = pageservers;
-  if (client_) client_->set_pageservers(pageservers);
-  if (prefetch_client_) prefetch_client_->set_pageservers(pageservers);
+  routes_ = routes;
+  if (client_) client_->set_routes(routes);
+  if (prefetch_client_) prefetch_client_->set_routes(routes);
 }
 
-HostPort ReadServices::pageserver() const {
+std::vector<ReadServices::ShardStatus> ReadServices::shards() const {
   const MutexLock lock(mutex_);
-  return client_ ? client_->pageserver() : pageservers_.front();
+  std::vector<ShardStatus> shards;
+  for (const ShardRoutes::Shard& each : routes_.shards) shards.push_back({each.pageservers.front()});
+  for (uint32_t number = 0; client_ && number < client_->shard_count(); ++number)
+    shards[number] = {client_->shard(number).pageserver(), client_->shard(number).connected()};
+  return shards;
+}
+
+HostPort ReadServices::awaited_pageserver() const {
+  const MutexLock lock(mutex_);
+  const auto oldest = client_ ? client_->oldest_outstanding() : std::nullopt;
+  return oldest ? oldest->pageserver : routes_.shards.front().pageservers.front();
 }
 
 void ReadServices::kill_postgres() {

@@ -40,9 +40,14 @@ class ReadServices {
   // Returns the current waits for pages and for cache space. Call it after start().
   std::vector<StorageWait> waits() const;
 
-  // Sets the pageserver addresses (see PageClient). It may be called at any time.
-  void set_pageservers(const std::vector<HostPort>& pageservers);
-  HostPort pageserver() const;
+  // Sets the routes (see PageClient). It may be called at any time.
+  void set_routes(const ShardRoutes& routes);
+  struct ShardStatus {
+    HostPort pageserver;
+    bool is_connected = false;
+  };
+  std::vector<ShardStatus> shards() const;  // by number
+  HostPort awaited_pageserver() const;      // Returns that of the oldest outstanding request, or else that of shard 0.
 
   void kill_postgres();  // Kills every PostgreSQL process. One that is missed kills itself at its next file access.
   void cancel();         // Fails outstanding pageserver requests with kCanceled.
@@ -57,7 +62,7 @@ class ReadServices {
 
   mutable Mutex mutex_;
   bool canceled_ GUARDED_BY(mutex_) = false;
-  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = spec_.pageservers;
+  ShardRoutes routes_ GUARDED_BY(mutex_) = spec_.shard_routes;
   std::unique_ptr<vfs::CacheServer> cache_ GUARDED_BY(mutex_);
   std::shared_ptr<PageClient> client_ GUARDED_BY(mutex_);
   std::shared_ptr<PageClient> prefetch_client_ GUARDED_BY(mutex_);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <cstring>
 #include <numeric>
 
 #include "common/http/client.h"
@@ -11,42 +12,49 @@
 namespace helium::transfer {
 namespace {
 
-constexpr size_t kRunsInFlight = 8;
+constexpr size_t kRunsInFlight = 8;  // for each shard
 constexpr auto kResponseTimeout = std::chrono::minutes(2);
 constexpr auto kRenewalPeriod = std::chrono::minutes(1);  // A lease lasts ten minutes.
 static_assert(pg::kRelSegBlocks % wire::kMaxPagesPerRequest == 0);
 
-// Sends a request. `extract` copies the needed data out of the reply, whose views are valid only during the callback.
-template <typename Reply, typename Value = Reply, typename Request, typename Extract = std::identity>
-std::future<Result<Value>> send_request(agent::PageClient& client, Request request, Extract extract = {}) {
-  const auto response = std::make_shared<std::promise<Result<Value>>>();
-  std::future<Result<Value>> future = response->get_future();
-  client.send(std::move(request), [response, extract](Result<const wire::ServerMessage*> message) {
-    if (!message)
-      response->set_value(fail(std::move(message).error()));
-    else if (const Reply* reply = std::get_if<Reply>(*message))
-      response->set_value(extract(*reply));
-    else
-      response->set_value(fail(ErrorCode::kCorrupt, "the pageserver sent a response of an unexpected type"));
+template <typename Reply, typename Request>
+std::future<Result<Reply>> send_request(agent::PageClient& client, Request request) {
+  const auto response = std::make_shared<std::promise<Result<Reply>>>();
+  std::future<Result<Reply>> future = response->get_future();
+  client.send(std::move(request), [response](Result<const wire::ServerMessage*> message) {
+    response->set_value(agent::PageClient::reply_of<Reply>(message));
   });
   return future;
 }
 
-Result<Bytes> join_pages(const wire::GetPagesReply& reply, size_t count) {
-  Bytes pages;
-  pages.reserve(count * pg::kBlockSize);
-  for (const wire::PageResult& response : reply.pages) {
-    if (response.error) return fail(*response.error);
-    pages.insert(pages.end(), response.page.begin(), response.page.end());
-  }
-  if (pages.size() != count * pg::kBlockSize)
-    return fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages");
-  return pages;
+// Requests consecutive blocks, and joins the responses of their shards.
+std::future<Result<Bytes>> request_run(agent::PageClient& client, const wire::GetPagesRequest& request) {
+  struct Parts {
+    size_t missing GUARDED_BY(mutex);
+    Result<Bytes> pages GUARDED_BY(mutex);
+    std::promise<Result<Bytes>> response{};
+    Mutex mutex{};
+  };
+  const auto parts = std::make_shared<Parts>(request.blknos.size(), Bytes(request.blknos.size() * pg::kBlockSize));
+  std::future<Result<Bytes>> future = parts->response.get_future();
+  client.get_pages(request, [parts, first = request.blknos.front()](std::span<const uint32_t> blknos,
+                                                                    const auto& reply) {
+    const MutexLock lock(parts->mutex);
+    if (!reply) parts->pages = fail(reply.error());
+    for (size_t i = 0; i < blknos.size() && parts->pages; ++i) {
+      if (const wire::PageResult& result = (*reply)->pages[i]; result.error)
+        parts->pages = fail(*result.error);
+      else
+        std::memcpy(parts->pages->data() + (blknos[i] - first) * pg::kBlockSize, result.page.data(), pg::kBlockSize);
+    }
+    if ((parts->missing -= blknos.size()) == 0) parts->response.set_value(std::move(parts->pages));
+  });
+  return future;
 }
 
 agent::PageClient::Options client_options(const ExportSource& source) {
   agent::PageClient::Options options;
-  options.pageservers = {source.page_service};
+  options.routes = source.routes;
   options.timeline = source.timeline;
   options.pg_version = source.pg_version;
   options.primary = false;
@@ -67,8 +75,10 @@ Result<Value> ExportReader::await(std::future<Result<Value>> response) {
     if (response.wait_for(kPollInterval) == std::future_status::ready) return response.get();
     if (waited == std::chrono::seconds(5)) print_to(stderr, "Waiting for the pageserver ...\n");
   }
-  return fail(ErrorCode::kTimeout, "the pageserver did not respond for two minutes",
-              "Check that the pageserver and its object store are running, then export again.");
+  const auto oldest = client_.oldest_outstanding();
+  return fail(
+      ErrorCode::kTimeout, "the pageserver did not respond for two minutes" + (oldest ? ": " + oldest->reason : ""),
+      "Check that the pageserver and its object store are running, then export again. An export also fails if the project is moved or split meanwhile.");
 }
 
 void ExportReader::renew_lease_if_due() {
@@ -99,9 +109,8 @@ Status ExportReader::read_pages(const wire::BlockOwner& owner, uint32_t nblocks,
     const uint32_t count = std::min(nblocks - first, wire::kMaxPagesPerRequest);
     wire::GetPagesRequest request{0, owner, {source_.lsn, source_.lsn}, std::vector<uint32_t>(count)};
     std::iota(request.blknos.begin(), request.blknos.end(), first);
-    const auto extract = [count](const wire::GetPagesReply& reply) { return join_pages(reply, count); };
-    runs_.push_back({first, send_request<wire::GetPagesReply, Bytes>(client_, std::move(request), extract), consume});
-    if (runs_.size() >= kRunsInFlight) HELIUM_TRY(consume_oldest_run());
+    runs_.push_back({first, request_run(client_, request), consume});
+    if (runs_.size() >= kRunsInFlight * client_.shard_count()) HELIUM_TRY(consume_oldest_run());
     first += count;
   }
   return {};

@@ -2,7 +2,7 @@
 // that LSN, which keeps garbage collection from removing the data.
 //
 // The reader renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads
-// fail and never return data from another LSN. It buffers a few responses of one megabyte each.
+// fail and never return data from another LSN. It buffers a few megabytes for each shard.
 // Errors: those of the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is
 // set. Not thread safe.
 
@@ -17,7 +17,8 @@
 namespace helium::transfer {
 
 struct ExportSource {
-  HostPort page_service, http;
+  agent::ShardRoutes routes;
+  HostPort http;  // the API of the pageserver of shard 0
   TenantTimelineId timeline;
   int pg_version = 0;
   Lsn lsn;  // The LSN that the lease was granted for.

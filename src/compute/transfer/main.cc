@@ -4,9 +4,10 @@
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR PG_RECORDS_DIR
 //       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
 //       JSON with its roles and databases, then notes for the user. On failure, prints the error and exits with 1.
-//   export[-source] DIR PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
-//       Exports a timeline. Its output goes directly to the user.
-//   upgrade DIR PAGE_SERVICE ... CREDENTIALS OLD_BIN_DIR NEW_BIN_DIR NEW_PG_VERSION strict|forced|dry-run
+//   export[-source] DIR ROUTES HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
+//       Exports a timeline. ROUTES is a JSON object with the field "shard_routes". Its output goes directly to the
+//       user.
+//   upgrade DIR ROUTES ... CREDENTIALS OLD_BIN_DIR NEW_BIN_DIR NEW_PG_VERSION strict|forced|dry-run
 //       Exports a timeline as above, and leaves its upgraded form in DIR/new. Reads a JSON object with the settings
 //       of preloaded libraries from stdin. Prints progress to stderr. Prints to stdout a JSON object with the warnings,
 //       or with the error if it exits with 1.
@@ -130,7 +131,7 @@ Status stage_step() {
 Result<ExportSource> open_export_source(const std::vector<std::string>& args) {
   HELIUM_TRY(auth::load_credentials(args[9]));
   ExportSource source;
-  HELIUM_ASSIGN(source.page_service, parse_host_port(args[2]));
+  HELIUM_ASSIGN(source.routes, agent::parse_shard_routes(args[2]));
   HELIUM_ASSIGN(source.http, parse_host_port(args[3]));
   HELIUM_ASSIGN(source.timeline.tenant, parse_tenant_id(args[4]));
   HELIUM_ASSIGN(source.timeline.timeline, parse_timeline_id(args[5]));

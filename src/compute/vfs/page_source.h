@@ -79,6 +79,9 @@ class PageSource {
   // Returns whether WAL is committed up to `lsn` and storage could serve a read at that LSN without waiting. `lsn` is
   // the end of a record. It must not block, because the cache polls it.
   virtual bool can_serve(Lsn lsn) = 0;
+
+  // Returns the number of shards, which serve a long range of blocks in parallel. It never falls.
+  virtual uint32_t shard_count() const { return 1; }
 };
 
 // Turns a callback-based call into a future. `start` receives the callback that delivers the result.

@@ -131,6 +131,10 @@ void print_endpoint_status(json status) {
   print_line("state        {}", cell_text(status["status"]));
   print_line("pageserver   {} at {}{}", cell_text(pageserver["id"]), cell_text(pageserver["address"]),
              connection_suffix(pageserver));
+  for (size_t number = 1; number < status["shards"].size(); ++number) {
+    json& shard = status["shards"][number];
+    print_line("shard {:<6} at {}{}", number, cell_text(shard["address"]), connection_suffix(shard));
+  }
   if (!status.contains("lsn")) return;
   if (status["start"].is_object()) print_cache_start(status["start"], status["prewarm"]);
   print_position(status);

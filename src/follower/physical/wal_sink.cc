@@ -55,7 +55,7 @@ void WalSink::watch_pageserver() {
   if (throttle_) return;
   const MutexLock lock(mutex_);
   pageserver_ = std::make_unique<agent::PageClient>(
-      agent::PageClient::Options{.pageservers = pageservers_,
+      agent::PageClient::Options{.routes = routes_,
                                  .timeline = spec_.timeline,
                                  .term = elected_.term,
                                  .pg_version = spec_.pg_version,
@@ -65,10 +65,11 @@ void WalSink::watch_pageserver() {
   throttle_ = std::make_unique<agent::WalThrottle>(spec_.lag_limits, *pageserver_, *proposer_);
 }
 
-void WalSink::set_pageservers(std::vector<HostPort> pageservers) {
+Status WalSink::update_routes(const agent::ShardRoutes& routes) {
   const MutexLock lock(mutex_);
-  pageservers_ = std::move(pageservers);
-  if (pageserver_) pageserver_->set_pageservers(pageservers_);
+  HELIUM_TRY(routes_.update(routes));
+  if (pageserver_) pageserver_->set_routes(routes_);
+  return {};
 }
 
 void WalSink::append(ByteView wal) {

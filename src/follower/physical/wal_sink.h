@@ -1,5 +1,5 @@
 // WalSink commits a follower's WAL on the safekeepers, and says how fast it may come. The process exits if another
-// writer takes the timeline over. One thread may use it, and any thread may call set_pageservers().
+// writer takes the timeline over. One thread may use it, and any thread may call update_routes().
 
 #pragma once
 
@@ -17,7 +17,7 @@ class WalSink {
   Status prepare();
   // Applies backpressure from now on. The pageserver must have the timeline.
   void watch_pageserver();
-  void set_pageservers(std::vector<HostPort> pageservers);
+  Status update_routes(const agent::ShardRoutes& routes);  // Errors: those of ShardRoutes::update().
 
   // `wal` has whole records, and begins at end_lsn().
   void append(ByteView wal);
@@ -36,7 +36,7 @@ class WalSink {
   walclient::WalProposer::Elected elected_;
   Lsn end_lsn_;
   Mutex mutex_;
-  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = spec_.pageservers;
+  agent::ShardRoutes routes_ GUARDED_BY(mutex_) = spec_.shard_routes;
   std::unique_ptr<agent::PageClient> pageserver_ GUARDED_BY(mutex_);
   std::unique_ptr<agent::WalThrottle> throttle_;
   agent::PendingDelay delay_;

@@ -127,8 +127,7 @@ Result<bool> resume_saved(const state::ClusterDir& cluster, const std::string& n
 // Returns the fields of a registration that the leader sends to a running agent.
 nlohmann::json live_fields(const std::string& registration) {
   nlohmann::json all = try_parse_json(registration);
-  return all.is_object() ? nlohmann::json{all["pageserver"], all["next_pageserver"], all["suspend_timeout_seconds"]}
-                         : nullptr;
+  return all.is_object() ? nlohmann::json{all["shard_routes"], all["suspend_timeout_seconds"]} : nullptr;
 }
 
 // Observes one endpoint, and performs its steps. The caller holds the lock of its assignment.

@@ -165,16 +165,17 @@ def test_all_kinds_of_computes_leave_a_silent_pageserver_for_the_next_one(two):
     readers = [two.endpoint("standby", "main", settings, options=["--hot-standby"]),
                two.endpoint("static", "main", settings, options=["--lsn", main.lsn()])]
     two.warm_up()
-    addresses = {"pageserver": f"127.0.0.1:{two.pageserver_port}", "next_pageserver": f"127.0.0.1:{two.pageserver_port + 1}"}
+    addresses = [f"127.0.0.1:{two.pageserver_port + step}" for step in (0, 1)]
+    routes = {"stripe_blocks": 128, "shards": [{"split": 0, "pageservers": addresses}]}
     with load(main) as wait_for_progress, concurrent.futures.ThreadPoolExecutor() as pool:
         with frozen(two, "ps1"):
             reads = [pool.submit(each.value, "SELECT sum(n) FROM t") for each in readers]
             for each in main, *readers:
-                http("PUT", each.http_port, "/v1/pageserver", addresses)
+                http("PUT", each.http_port, "/v1/pageserver", {"shard_routes": routes})
             two.order(2, "POST", "/attach")
             wait_for_progress()
             assert [each.result(60) for each in reads] == [SUM, SUM]
-            assert {each.status()["pageserver"]["address"] for each in (main, *readers)} == {addresses["next_pageserver"]}
+            assert {each.status()["pageserver"]["address"] for each in (main, *readers)} == {addresses[1]}
         two.migrate(2)
     two.check_only_at(2)
     assert [each.status()["restarts"] for each in readers] == [0, 0]

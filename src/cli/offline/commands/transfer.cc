@@ -13,6 +13,7 @@
 #include "cli/offline/commands/commands.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/state/shard_routes.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "common/state/notice.h"
@@ -150,11 +151,11 @@ Status export_timeline(const ExportOptions& options) {
   const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
   HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(cluster, branch->id));
   return state::exec_sibling_program(
-      kTransferProgram,
-      {catalog.adoption.is_needed_at(point.lsn.bytes()) ? "export-source" : "export", options.to,
-       to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)), to_string(tenant->id),
-       to_string(point.timeline), std::to_string(branch->pg_version), to_string(point.lsn),
-       to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
+      kTransferProgram, {catalog.adoption.is_needed_at(point.lsn.bytes()) ? "export-source" : "export", options.to,
+                         state::shard_routes_field(config, tenant->id, state::RouteAddresses::kDirect).dump(),
+                         to_string(config.http_address(pageserver)), to_string(tenant->id), to_string(point.timeline),
+                         std::to_string(branch->pg_version), to_string(point.lsn), to_string(point.renewal_lsn),
+                         state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 
 }  // namespace

@@ -1,487 +1,163 @@
 #include "compute/agent/pages/page_client.h"
 
-#include <fmt/format.h>
-#include <sys/socket.h>
-
 #include <algorithm>
-#include <cerrno>
 #include <utility>
 
-#include "common/auth/transport.h"
-#include "common/base/log.h"
-#include "common/base/threads/backoff.h"
-#include "common/base/threads/mutex.h"
-#include "common/base/threads/thread.h"
+#include "common/base/check.h"
 
 namespace helium::agent {
 namespace {
 
-using std::chrono::milliseconds;
-
-constexpr Backoff kReconnectBackoff{milliseconds(5), milliseconds(500)};
-constexpr milliseconds kConnectTimeout{2000};
-constexpr milliseconds kHandshakeTimeout{2000};
-// While the tenant is moving, the client tries the other pageserver when one has been silent for this long.
-constexpr milliseconds kSilenceTimeout{250};
-constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
-constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
-// The id of every request for the pageserver's ingest progress. One fixed id is enough, because only one such request
-// is outstanding at a time. No read uses this id.
-constexpr uint64_t kProgressRequestId = UINT64_MAX;
-
-bool is_retryable_code(ErrorCode code) {
-  return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
-}
-
-bool is_permanent_refusal(ErrorCode code) {
-  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kUnsupportedVersion ||
-         code == ErrorCode::kCorrupt;
-}
-
-Result<wire::ServerMessage> receive_message(auth::Channel& socket, Bytes& payload) {
-  std::array<std::byte, wire::kFrameHeaderSize> head;
-  HELIUM_TRY(socket.recv_exact(head));
-  HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
-  payload.resize(header.payload_size);
-  HELIUM_TRY(socket.recv_exact(payload));
-  return wire::decode_server_message(header.type, payload);
+Result<const wire::GetPagesReply*> pages_reply_of(const Result<const wire::ServerMessage*>& message, size_t count) {
+  if (!message) return fail(message.error());
+  const auto* reply = std::get_if<wire::GetPagesReply>(*message);
+  if (reply != nullptr && reply->pages.size() == count) return reply;
+  return fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages");
 }
 
 }  // namespace
 
-PageClient::PageClient(Options options) : options_(std::move(options)) {
-  reader_ = std::thread([this] { run_reader(); });
-  sender_ = std::thread([this] { run_sender(); });
-}
+PageClient::PageClient(Options options) : options_(std::move(options)) { set_routes(options_.routes); }
 
-PageClient::~PageClient() { stop(); }
-
-void PageClient::stop() {
+void PageClient::set_routes(const ShardRoutes& routes) {
+  const pg::Striping striping = routes.striping();
   {
     const MutexLock lock(mutex_);
-    stopping_ = true;
-    if (socket_) shutdown_socket(socket_->fd());
-    changed_.notify_all();
+    if (is_closed_) return;
+    const uint32_t former_count = shard_count();
+    CHECK(pg::is_valid_shard_count(striping.count) && striping.count >= former_count);
+    for (uint32_t number = 0; number < former_count; ++number)
+      connections_[number]->set_pageservers(routes.shards[number].pageservers);
+    const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
+    for (uint32_t number = former_count; number < striping.count; ++number) {
+      connections_[number] = std::make_unique<ShardConnection>(
+          ShardConnection::Options{.pageservers = routes.shards[number].pageservers,
+                                   .hello = {.timeline = options_.timeline,
+                                             .term = options_.term,
+                                             .primary = options_.primary,
+                                             .history = {last_terms.begin(), last_terms.end()},
+                                             .shard_number = number,
+                                             .shard_split = routes.shards[number].split},
+                                   .pg_version = options_.pg_version,
+                                   .fails_if_refused = former_count == 0,
+                                   .on_fatal_error = [this](const Error& error) { on_fatal_error(error); }});
+    }
+    striping_ = striping;
   }
-  if (reader_.joinable()) reader_.join();
-  if (sender_.joinable()) sender_.join();
-  fail_all(Error{ErrorCode::kCanceled, "the compute is stopping"});
-  std::list<Attempt> attempts;
-  {
-    const MutexLock lock(mutex_);
-    attempts.swap(attempts_);
+  for (const auto& each : connections()) each->set_shard_count(striping.count);
+}
+
+// ---- Requests
+
+void PageClient::send(wire::BootstrapRequest request, Callback done) {
+  struct Responses {
+    std::atomic<uint32_t> missing;
+    Callback done;
+    std::atomic<bool> has_failed = false;
+    wire::ServerMessage of_first_shard{};
+  };
+  const uint32_t count = shard_count();
+  const auto responses = std::make_shared<Responses>(count, std::move(done));
+  for (uint32_t number = 0; number < count; ++number) {
+    send_to(number, request, [responses, number](Result<const wire::ServerMessage*> message) {
+      if (!message) {
+        if (!responses->has_failed.exchange(true)) responses->done(std::move(message));
+        return;
+      }
+      if (number == 0) responses->of_first_shard = **message;  // A BootstrapReply has no views.
+      if (--responses->missing == 0) responses->done(&responses->of_first_shard);
+    });
   }
-  for (Attempt& each : attempts)
-    if (each.thread.joinable()) each.thread.join();
 }
 
-PageClient::Metrics PageClient::metrics() const {
-  const MutexLock lock(mutex_);
-  return Metrics{next_id_.load() - 1, responses_.load(), connects_.load(), retries_.load(), pending_.size()};
+void PageClient::route_pages(const wire::GetPagesRequest& request, const std::shared_ptr<PagesCallback>& done,
+                             const PageRetry& retry) {
+  const pg::Striping striping = striping_.load();
+  std::array<std::vector<uint32_t>, pg::kShardsMax> unsent;
+  const auto send_part = [&](uint32_t number) {
+    const uint64_t id = next_id_.fetch_add(1);
+    wire::GetPagesRequest part{id, request.owner, request.at, std::exchange(unsent[number], {})};
+    Bytes frame = wire::encode(part);
+    Callback on_response = [this, done, sent = std::move(part)](Result<const wire::ServerMessage*> message) {
+      if (!message && message.error().code == ErrorCode::kUnavailable) return route_pages(sent, done, {});
+      (*done)(sent.blknos, pages_reply_of(message, sent.blknos.size()));
+    };
+    connections_[number]->post(id, std::move(frame), std::move(on_response), retry, striping.count);
+  };
+  const auto* rel = std::get_if<pg::RelTag>(&request.owner);
+  for (const uint32_t blkno : request.blknos) {
+    const uint32_t number = rel != nullptr ? striping.owner_of(*rel, blkno) : 0;
+    unsent[number].push_back(blkno);
+    if (unsent[number].size() == wire::kMaxPagesPerRequest) send_part(number);
+  }
+  for (uint32_t number = 0; number < striping.count; ++number)
+    if (!unsent[number].empty()) send_part(number);
 }
 
-std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() const {
-  const MutexLock lock(mutex_);
-  if (pending_.empty()) return std::nullopt;
-  const Pending& oldest =
-      std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
-  if (socket_) return OutstandingRequest{oldest.first_id, oldest.reason.empty() ? "no response" : oldest.reason};
-  return OutstandingRequest{oldest.first_id,
-                            connect_error_.empty() ? "no connection" : "no connection: " + connect_error_};
-}
+// ---- State
 
-void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
-  const MutexLock lock(mutex_);
-  has_new_addresses_ |= pageservers_ != pageservers;
-  pageservers_ = std::move(pageservers);
-  disconnect_if_obsolete();
-  if (socket_ && connected_to_ == pageservers_.front() && pageservers_.size() == 1) abandon_attempts();
-  changed_.notify_all();
-}
-
-void PageClient::disconnect_if_obsolete() {
-  if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(socket_->fd());
-}
-
-HostPort PageClient::pageserver() const {
-  const MutexLock lock(mutex_);
-  return socket_ ? connected_to_ : pageservers_.front();
+void PageClient::request_progress(const wire::ProgressRequest& request) {
+  for (const auto& each : connections()) each->request_progress(request);
 }
 
 wire::ProgressReply PageClient::progress() const {
-  const MutexLock lock(mutex_);
-  return socket_ && Clock::now() - progress_at_ < kProgressMaxAge ? progress_ : wire::ProgressReply();
-}
-
-// ---- Sending
-
-void PageClient::request_progress(wire::ProgressRequest request) {
-  request.request_id = kProgressRequestId;
-  const MutexLock lock(mutex_);
-  if (socket_ && std::exchange(may_request_progress_, false)) send_or_queue(wire::encode(request));
-}
-
-void PageClient::post(uint64_t id, Bytes frame, Callback done, const PageRetry& retry) {
-  std::optional<Error> refused;
-  {
-    const MutexLock lock(mutex_);
-    if (final_error_) {
-      refused = final_error_;
-    } else {
-      Pending& pending = pending_[id];
-      pending.done = std::move(done);
-      pending.frame = std::move(frame);
-      pending.first_id = retry.first_id != 0 ? retry.first_id : id;
-      pending.reason = retry.reason;
-      if (retry.delay.count() > 0) {
-        pending.retry_at = Clock::now() + retry.delay;
-        pending.waits_for_retry = true;
-        changed_.notify_all();
-      } else if (socket_) {
-        send_or_queue(pending.frame);
-      }
-    }
+  using Reply = wire::ProgressReply;
+  Reply worst;
+  for (const auto& each : connections()) {
+    const Reply reply = each->progress();
+    for (const auto lsn : {&Reply::received_lsn, &Reply::flushed_lsn, &Reply::uploaded_lsn})
+      if ((reply.*lsn).is_valid() && (!(worst.*lsn).is_valid() || reply.*lsn < worst.*lsn)) worst.*lsn = reply.*lsn;
+    worst.compaction_debt = std::max(worst.compaction_debt, reply.compaction_debt);
   }
-  if (refused) done(fail(std::move(*refused)));
+  return worst;
 }
 
-// Sends from the caller's thread if that does not block, which saves one thread switch per page.
-void PageClient::send_or_queue(ByteView frame) {
-  if (!sender_busy_ && unsent_.empty()) {
-    const Result<size_t> sent = socket_->send_nonblocking({frame});
-    frame = frame.subspan(sent.value_or(0));
-    if (!sent) {
-      shutdown_socket(socket_->fd());  // The reader thread reconnects, and the frame is resent from pending_.
-      return;
-    }
-  }
-  if (frame.empty()) return;
-  unsent_.insert(unsent_.end(), frame.begin(), frame.end());
-  changed_.notify_all();
+const ShardConnection& PageClient::slowest_shard() const {
+  return **std::ranges::min_element(connections(), {}, [](const auto& each) { return each->progress().received_lsn; });
 }
 
-void PageClient::queue_due_retries() {
-  const Clock::time_point now = Clock::now();
-  for (auto& [id, pending] : pending_) {
-    if (!pending.waits_for_retry || pending.retry_at > now) continue;
-    pending.waits_for_retry = false;
-    retries_.fetch_add(1, std::memory_order_relaxed);
-    unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
-  }
+Lsn PageClient::received_by_all_lsn() const {
+  Lsn lowest = Lsn::max();
+  for (const auto& each : connections()) lowest = std::min(lowest, each->progress().received_lsn);
+  return lowest;
 }
 
-void PageClient::run_sender() {
-  MutexLock lock(mutex_);
-  while (!stopping_) {
-    std::optional<Clock::time_point> next_retry;
-    if (socket_) {
-      queue_due_retries();
-      for (const auto& [id, pending] : pending_) {
-        if (pending.waits_for_retry) next_retry = std::min(next_retry.value_or(pending.retry_at), pending.retry_at);
-      }
-    }
-    if (socket_ && pageservers_.size() > 1 && connected_to_ != pageservers_.back()) {
-      leave_if_silent();
-      next_retry = std::min(next_retry.value_or(Clock::time_point::max()), silence_check_.at + kSilenceTimeout);
-    }
-    if (!socket_ || unsent_.empty()) {
-      if (next_retry) {
-        changed_.wait_until(lock, *next_retry);
-      } else {
-        changed_.wait(lock);
-      }
-      continue;
-    }
-    const std::shared_ptr<auth::Channel> socket = socket_;
-    const Bytes batch = std::exchange(unsent_, {});
-    sender_busy_ = true;
-    lock.unlock();
-    if (Status sent = socket->send_all(batch); !sent) shutdown_socket(socket->fd());
-    lock.lock();
-    sender_busy_ = false;
-  }
+std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() const {
+  std::optional<OutstandingRequest> oldest;
+  for (const auto& each : connections())
+    if (auto own = each->oldest_outstanding(); own && (!oldest || own->id < oldest->id)) oldest = std::move(own);
+  return oldest;
 }
 
-// ---- Receiving
+bool PageClient::connected() const { return std::ranges::all_of(connections(), &ShardConnection::connected); }
 
-PageClient::Attempt& PageClient::attempt_for(const HostPort& pageserver) {
-  // A thread that has set its result needs the mutex no more, so it can be joined while the mutex is held.
-  attempts_.remove_if([](Attempt& each) {
-    if (each.is_abandoned && each.result && each.thread.joinable()) each.thread.join();
-    return each.is_abandoned && each.result;
+PageClient::Metrics PageClient::metrics() const {
+  Metrics sum;
+  for (const auto& each : connections()) sum += each->metrics();
+  return sum;
+}
+
+// ---- Stopping
+
+void PageClient::on_fatal_error(const Error& error) {
+  std::call_once(fatal_error_reported_, [&] {
+    if (error.code == ErrorCode::kFenced && options_.on_fenced) options_.on_fenced();
+    if (error.code == ErrorCode::kExists && options_.on_history_conflict) options_.on_history_conflict(error);
   });
-  for (Attempt& each : attempts_)
-    if (!each.is_abandoned && each.pageserver == pageserver) return each;
-  Attempt& attempt = attempts_.emplace_back(Attempt{pageserver, Clock::now()});
-  Result<std::thread> thread = start_thread([this, &attempt, pageserver] {
-    Result<Connection> link = connect(pageserver);
-    const MutexLock lock(mutex_);
-    attempt.result = attempt.is_abandoned ? Connection() : std::move(link);
-    changed_.notify_all();
-  });
-  if (thread)
-    attempt.thread = std::move(*thread);
-  else
-    attempt.result = fail(thread.error());
-  return attempt;
+  close_all(error);
 }
 
-Result<PageClient::Connection> PageClient::take_result(Attempt& attempt) {
-  attempt.is_abandoned = true;
-  return std::exchange(*attempt.result, Connection());
-}
-
-void PageClient::abandon_attempts() {
-  for (Attempt& each : attempts_) {
-    each.is_abandoned = true;
-    if (each.result) each.result = Connection();  // This closes its connection.
-  }
-}
-
-// Closes the connection to the first pageserver if that has left a request without any response for kSilenceTimeout,
-// and the second one has accepted a handshake. The client never leaves the second one for being slow. Otherwise it
-// could alternate between the two without ever completing a long request.
-void PageClient::leave_if_silent() {
-  if (Clock::now() < silence_check_.at + kSilenceTimeout) return;
-  const SilenceCheck now{Clock::now(), pending_.empty() ? 0 : pending_.begin()->first, responses_.load()};
-  const SilenceCheck before = std::exchange(silence_check_, now);
-  if (now.oldest_id == 0 || now.oldest_id != before.oldest_id || now.responses != before.responses)
-    return abandon_attempts();
-  Attempt& attempt = attempt_for(pageservers_.back());
-  if (!attempt.result) return;
-  if (*attempt.result) return shutdown_socket(socket_->fd());  // The reader thread takes the new connection.
-  attempt.is_abandoned = true;
-  attempt_for(pageservers_.back());
-}
-
-// Tries each pageserver in turn and returns the first connection. If all fail, it prefers to return a temporary error,
-// so that the error is a permanent refusal only if every pageserver refused permanently. A fatal error, such as being
-// fenced, is returned at once. An attempt that has no result in time continues, and the next call looks at it again.
-Result<PageClient::Connection> PageClient::connect_any() {
-  MutexLock lock(mutex_);
-  if (std::exchange(has_new_addresses_, false)) {
-    for (Attempt& each : attempts_) {
-      if (std::ranges::count(pageservers_, each.pageserver) > 0) continue;
-      each.is_abandoned = true;
-      if (each.result) each.result = Connection();
-    }
-  }
-  for (Attempt& each : attempts_)
-    if (!each.is_abandoned && each.result && *each.result) return take_result(each);
-  const std::vector<HostPort> pageservers = pageservers_;
-  std::optional<Error> best_error;
-  for (const HostPort& pageserver : pageservers) {
-    Attempt& attempt = attempt_for(pageserver);
-    const auto has_ended = [&]() REQUIRES(mutex_) { return attempt.result || stopping_ || has_new_addresses_; };
-    if (pageservers.size() == 1)
-      changed_.wait(lock, has_ended);
-    else
-      changed_.wait_until(lock, attempt.started_at + kSilenceTimeout, has_ended);
-    if (stopping_) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    if (has_new_addresses_) return fail(ErrorCode::kUnavailable, "the pageserver's address has changed");
-    Result<Connection> link = attempt.result ? take_result(attempt) : fail(ErrorCode::kTimeout, "no response yet");
-    if (link || is_fatal(link.error())) return link;
-    if (!best_error || is_permanent_refusal(best_error->code))
-      best_error = std::move(link).error().context("pageserver at " + to_string(pageserver));
-  }
-  return fail(std::move(*best_error));
-}
-
-Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver) {
-  HELIUM_ASSIGN(auth::Channel socket, auth::connect_to_daemon(pageserver, auth::own_client_token(), kConnectTimeout));
-  enable_keepalive(socket.fd());
-  HELIUM_TRY(handshake(socket));
-  return Connection{std::make_shared<auth::Channel>(std::move(socket)), pageserver};
-}
-
-Status PageClient::handshake(auth::Channel& socket) {
-  set_recv_timeout(socket.fd(), kHandshakeTimeout);
-  Bytes handshake_bytes;
-  if (own_cluster().is_known() || auth::is_enabled())
-    handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
-  const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
-  const Bytes hello = wire::encode(
-      wire::Hello{options_.timeline, options_.term, options_.primary, {last_terms.begin(), last_terms.end()}});
-  handshake_bytes.insert(handshake_bytes.end(), hello.begin(), hello.end());
-  HELIUM_TRY(socket.send_all(handshake_bytes));
-  Bytes payload;
-  HELIUM_ASSIGN(const wire::ServerMessage response, receive_message(socket, payload));
-  if (const auto* error = std::get_if<wire::ErrorReply>(&response)) return fail(error->error);
-  const auto* ack = std::get_if<wire::HelloAck>(&response);
-  if (ack == nullptr) return fail(ErrorCode::kCorrupt, "the pageserver sent an unexpected response to the handshake");
-  if (ack->pg_version != static_cast<uint32_t>(options_.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("the timeline uses PostgreSQL {}, but the endpoint uses PostgreSQL "
-                                                 "{}",
-                                                 ack->pg_version, options_.pg_version));
-  }
-  set_recv_timeout(socket.fd(), milliseconds(0));
-  return {};
-}
-
-void PageClient::use_connection(const Connection& link) {
-  const MutexLock lock(mutex_);
-  socket_ = link.socket;
-  connected_to_ = link.pageserver;
-  may_request_progress_ = true;
-  progress_ = {};
-  silence_check_ = {};
-  abandon_attempts();
-  unsent_.clear();
-  for (auto& [id, pending] : pending_) {
-    pending.waits_for_retry = false;
-    unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
-  }
-  disconnect_if_obsolete();
-  was_connected_ = true;
-  changed_.notify_all();
-}
-
-bool PageClient::wait_before_reconnect(milliseconds time) {
-  MutexLock lock(mutex_);
-  changed_.wait_for(lock, time, [&]() REQUIRES(mutex_) { return stopping_ || has_new_addresses_; });
-  return !stopping_;
-}
-
-void PageClient::run_reader() {
-  milliseconds backoff = kReconnectBackoff.first;
-  bool has_logged = false;
-  do {
-    const Result<Connection> connection = connect_any();
-    if (connection) {
-      has_logged = false;
-      backoff = kReconnectBackoff.first;
-      connects_.fetch_add(1);
-      const std::shared_ptr<auth::Channel>& socket = connection->socket;
-      use_connection(*connection);
-      connected_ = true;
-      const Status ended = read_responses(*socket);
-      connected_ = false;
-      {
-        // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
-        // not closed.
-        shutdown_socket(socket->fd());
-        MutexLock lock(mutex_);
-        socket_.reset();
-        connect_error_ = ended.error().full_text();
-        changed_.notify_all();
-      }
-      if (is_fatal(ended.error())) return report_fatal_error(ended.error());
-      log::info("pageserver connection lost",
-                {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
-    } else {
-      const Error& error = connection.error();
-      if (is_fatal(error)) return report_fatal_error(error);
-      if (error.code == ErrorCode::kCanceled && !wait_before_reconnect(milliseconds(0))) return;
-      bool first = false;
-      {
-        const MutexLock lock(mutex_);
-        first = !was_connected_;
-        connect_error_ = error.full_text();
-      }
-      if (first && is_permanent_refusal(error.code)) fail_all(error);
-      if (!has_logged) {
-        log::info("could not connect to the pageserver, retrying", {{"error", error}});
-        has_logged = true;
-      }
-    }
-    backoff = kReconnectBackoff.next(backoff);
-  } while (wait_before_reconnect(backoff));
-}
-
-// Reads and dispatches responses until the connection ends, and returns the reason as an error.
-Status PageClient::read_responses(auth::Channel& socket) {
-  Bytes buffer(kReceiveBuffer);
-  wire::ReplyAssembler assembler;
-  size_t begin = 0;
-  size_t end = 0;
-  while (true) {
-    while (end - begin >= wire::kFrameHeaderSize) {
-      const std::span<const std::byte, wire::kFrameHeaderSize> head(buffer.data() + begin, wire::kFrameHeaderSize);
-      HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
-      const size_t frame = wire::kFrameHeaderSize + header.payload_size;
-      if (end - begin < frame) {
-        if (frame > buffer.size()) buffer.resize(frame + kReceiveBuffer);
-        break;
-      }
-      const ByteView payload(buffer.data() + begin + wire::kFrameHeaderSize, header.payload_size);
-      HELIUM_ASSIGN(wire::ServerMessage received, wire::decode_server_message(header.type, payload));
-      HELIUM_ASSIGN(const std::optional<wire::ServerMessage> message, assembler.add(std::move(received)));
-      begin += frame;
-      if (!message) continue;
-      if (const auto* error = std::get_if<wire::ErrorReply>(&*message)) {
-        if (is_fatal(error->error)) return fail(error->error);
-        if (error->request_id == 0) return fail(error->error);
-      }
-      dispatch(*message);
-    }
-    std::memmove(buffer.data(), buffer.data() + begin, end - begin);
-    end -= begin;
-    begin = 0;
-    HELIUM_ASSIGN(const size_t received_bytes, socket.recv_some(MutableByteView(buffer).subspan(end)));
-    if (received_bytes == 0) return fail(ErrorCode::kClosed, "the pageserver closed the connection");
-    end += received_bytes;
-  }
-}
-
-void PageClient::retry_later(std::map<uint64_t, Pending>::iterator it) {
-  Pending& pending = it->second;
-  pending.retry_delay = kRequestBackoff.next(pending.retry_delay);
-  pending.retry_at = Clock::now() + pending.retry_delay;
-  pending.waits_for_retry = true;
-  changed_.notify_all();
-}
-
-void PageClient::dispatch(const wire::ServerMessage& message) {
-  Callback done;
-  const auto* error = std::get_if<wire::ErrorReply>(&message);
+void PageClient::close_all(const Error& error) {
   {
     const MutexLock lock(mutex_);
-    if (wire::request_id_of(message) == kProgressRequestId) {
-      const auto* progress = std::get_if<wire::ProgressReply>(&message);
-      progress_ = progress != nullptr ? *progress : wire::ProgressReply();
-      progress_at_ = Clock::now();
-      may_request_progress_ = true;
-      return;
-    }
-    const auto it = pending_.find(wire::request_id_of(message));
-    if (it == pending_.end()) return;  // A duplicate response to a request that was sent twice.
-    if (error != nullptr && is_retryable_code(error->error.code)) {
-      it->second.reason = error->error.message;
-      return retry_later(it);
-    }
-    done = std::move(it->second.done);
-    pending_.erase(it);
+    is_closed_ = true;
   }
-  responses_.fetch_add(1, std::memory_order_relaxed);
-  if (error != nullptr) {
-    done(fail(error->error));
-  } else {
-    done(&message);
-  }
+  for (const auto& each : connections()) each->close(error);
 }
 
-bool PageClient::is_fatal(const Error& error) const {
-  return error.code == ErrorCode::kFenced || (error.code == ErrorCode::kExists && options_.primary);
-}
-
-void PageClient::report_fatal_error(const Error& error) {
-  {
-    const MutexLock lock(mutex_);
-    final_error_ = error;
-  }
-  if (error.code == ErrorCode::kFenced && options_.on_fenced) options_.on_fenced();
-  if (error.code == ErrorCode::kExists && options_.on_history_conflict) options_.on_history_conflict(error);
-  fail_all(error);
-}
-
-void PageClient::fail_all(const Error& error) {
-  std::map<uint64_t, Pending> failed;
-  {
-    const MutexLock lock(mutex_);
-    if (stopping_ && !final_error_) final_error_ = error;
-    failed.swap(pending_);
-  }
-  for (auto& [id, pending] : failed) pending.done(fail(error));
+void PageClient::stop() {
+  close_all({ErrorCode::kCanceled, "the compute is stopping"});
+  for (const auto& each : connections()) each->join();
 }
 
 }  // namespace helium::agent

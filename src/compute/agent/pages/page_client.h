@@ -1,99 +1,61 @@
-// PageClient maintains one multiplexed connection to the pageserver, and reconnects indefinitely.
+// PageClient reads one timeline from the shards of its tenant. It has a ShardConnection for each shard, and decides
+// which of them get a request (docs/protocols/page_service.md#shards).
 //
-// Responses may arrive in any order. When the connection is lost, the client reconnects with a bounded backoff and
-// resends every outstanding request. This is safe because all requests are reads. Retryable errors from the pageserver
-// (kUnavailable, kTimeout, kCanceled) are retried here and never reach the caller. While the tenant is moving, there
-// are two pageservers to choose from. Both return the same data, because each read names its LSN.
-//
-// A pageserver can vanish without closing its connections. Each connection attempt therefore has its own thread, and
-// the client does not wait for it once there is another address to try. While the tenant is moving, the client also
-// changes to the second pageserver if the first one stops responding.
-//
-// Ownership: the client keeps each callback until it calls it, exactly once. stop() completes outstanding requests with
-// kCanceled.
-// Errors that callers see:
-// - kFenced if a later term exists.
-// - kCanceled after stop().
-// - Before the first successful handshake, the error that it was refused with, such as kNotFound for an unknown
-//   timeline.
-// - Otherwise the pageserver's error (kRedo, kCorrupt, …).
-// Threads: the client runs a reader and a sender thread. Any thread may send. Callbacks run on the reader thread, must
-// not block, and may send.
-// Protocol: common/wire/page_service.h.
+// Ownership and errors: see shard_connection.h.
+// Threads: it has none besides those of the connections. Any thread may call any method. Callbacks must not block, may
+// send, and may run on several threads at once.
 
 #pragma once
 
-#include <atomic>
-#include <chrono>
-#include <cstdint>
-#include <functional>
-#include <list>
-#include <map>
-#include <memory>
-#include <optional>
-#include <string>
-#include <thread>
-#include <vector>
+#include <array>
+#include <future>
+#include <mutex>
+#include <span>
 
-#include "common/auth/channel.h"
-#include "common/base/ids.h"
-#include "common/base/result.h"
-#include "common/base/threads/mutex.h"
-#include "common/io/fd.h"
-#include "common/io/net.h"
-#include "common/wire/page_service.h"
+#include "compute/agent/pages/shard_connection.h"
+#include "compute/agent/pages/shard_routes.h"
 
 namespace helium::agent {
-
-// Describes a request that retries a failed one: how long to wait before sending it, the id of the first attempt, and
-// why the last attempt failed.
-struct PageRetry {
-  std::chrono::milliseconds delay{0};
-  uint64_t first_id = 0;
-  std::string reason;
-};
 
 class PageClient {
  public:
   struct Options {
-    std::vector<HostPort> pageservers;  // Not empty. The first one that accepts the handshake is used.
+    ShardRoutes routes;
     TenantTimelineId timeline;
     uint64_t term = 0;
     int pg_version = 15;
-    std::function<void()> on_fenced;  // Called once, on the reader thread, before any callback sees kFenced.
+    std::function<void()> on_fenced;  // Called once, on a connection's thread, before any callback sees kFenced.
     // True if the client is a compute that writes. It is false for read-only computes and tools, whose reads are served
     // at exactly the requested LSN, or fail.
     bool primary = true;
     TermHistory history{};  // The term history with which the primary was elected.
-    // Called instead of on_fenced if the pageserver holds WAL that conflicts with the term history in `history`. All
-    // requests then fail with kExists.
+    // Called instead of on_fenced if a shard holds WAL that conflicts with the term history in `history`. All requests
+    // then fail with kExists.
     std::function<void(const Error&)> on_history_conflict{};
   };
-  // Receives the response to a request. Views in the message are valid only during the call.
-  using Callback = std::function<void(Result<const wire::ServerMessage*>)>;
-
-  struct Metrics {
-    uint64_t requests = 0;
-    uint64_t responses = 0;
-    uint64_t connects = 0;  // Successful handshakes.
-    uint64_t retries = 0;   // Requests resent after a retryable error.
-    uint64_t in_flight = 0;
-  };
+  using Callback = ShardConnection::Callback;
+  using Metrics = ShardConnection::Metrics;
+  using OutstandingRequest = ShardConnection::OutstandingRequest;
 
   explicit PageClient(Options options);
-  ~PageClient();
-  PageClient(const PageClient&) = delete;
-  PageClient& operator=(const PageClient&) = delete;
+  ~PageClient() { stop(); }
 
-  // These methods assign the request id and send the request. A PageRetry with a delay postpones the sending.
-  void send(wire::RelInfoRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::ListRelsRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::GetPagesRequest request, Callback done, const PageRetry& retry = {}) {
-    enqueue(std::move(request), std::move(done), retry);
+  // These methods assign the request id, and send the request to shard 0.
+  void send(wire::RelInfoRequest request, Callback done) { send_to(0, request, std::move(done)); }
+  void send(wire::ListRelsRequest request, Callback done) { send_to(0, request, std::move(done)); }
+  void send(wire::ListSlruRequest request, Callback done) { send_to(0, request, std::move(done)); }
+  void send(wire::BootstrapFilesRequest request, Callback done) { send_to(0, request, std::move(done)); }
+  // Sends the request to every shard. `done` gets the first error, or the reply of shard 0 once all have responded.
+  void send(wire::BootstrapRequest request, Callback done);
+
+  // Receives the result for some blocks of a request. A reply has one page for each of `blknos`, in the same order.
+  using PagesCallback =
+      std::function<void(std::span<const uint32_t> blknos, const Result<const wire::GetPagesReply*>& reply)>;
+  // Requests any number of blocks from their owners. `done` gets each block exactly once. A PageRetry with a delay
+  // postpones the sending.
+  void get_pages(const wire::GetPagesRequest& request, PagesCallback done, const PageRetry& retry = {}) {
+    route_pages(request, std::make_shared<PagesCallback>(std::move(done)), retry);
   }
-  void send(wire::ListSlruRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::BootstrapRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::BootstrapFilesRequest request, Callback done) { enqueue(std::move(request), std::move(done)); }
 
   // Extracts a reply of the given type from the argument of a `Callback` callback.
   template <typename Reply>
@@ -106,141 +68,54 @@ class PageClient {
   // Sends a request and waits for a reply of the given type.
   template <typename Reply, typename Request>
   Result<Reply> call(Request request) {
-    return wait_for<Reply>([&](Callback done) { send(std::move(request), std::move(done)); });
+    const auto response = std::make_shared<std::promise<Result<Reply>>>();
+    std::future<Result<Reply>> future = response->get_future();
+    send(std::move(request),
+         [response](Result<const wire::ServerMessage*> message) { response->set_value(reply_of<Reply>(message)); });
+    return future.get();
   }
 
-  // Replaces the pageserver addresses. If the current connection is not to one of them, the client reconnects and
-  // resends the outstanding requests.
-  void set_pageservers(std::vector<HostPort> pageservers);
-  HostPort pageserver() const;  // Returns the connected pageserver, or the first one if there is no connection.
+  // Changes to new addresses and further shards, also for the outstanding requests. `routes` must result from the
+  // previous ones by ShardRoutes::update().
+  void set_routes(const ShardRoutes& routes);
+  uint32_t shard_count() const { return striping_.load().count; }
+  const ShardConnection& shard(uint32_t number) const { return *connections_[number]; }
 
-  // Requests the LSNs up to which the pageserver has received, flushed and uploaded the timeline's WAL. Does nothing if
-  // the previous request is outstanding, if there is no connection, or if the pageserver is too old to support it.
-  void request_progress(wire::ProgressRequest request);
-  // Returns the last progress response on the current connection. All fields are 0 if there is none or if it is older
-  // than kProgressMaxAge.
+  // Requests the progress of every shard. See ShardConnection.
+  void request_progress(const wire::ProgressRequest& request);
+  // Returns the lowest of each LSN and the highest compaction debt. An LSN is 0 only if no shard has reported it, so a
+  // silent shard does not hide the lag of another one.
   wire::ProgressReply progress() const;
-  static constexpr std::chrono::seconds kProgressMaxAge{10};
+  // Returns the shard that has received the least WAL. A silent shard counts as having received none.
+  const ShardConnection& slowest_shard() const;
+  Lsn received_by_all_lsn() const;  // Returns that shard's received LSN.
 
-  // The oldest outstanding request, and the reason that it has no response yet.
-  struct OutstandingRequest {
-    uint64_t id = 0;
-    std::string reason;
-  };
   std::optional<OutstandingRequest> oldest_outstanding() const;
-
-  // Closes the connection, joins the threads and fails all outstanding requests with kCanceled.
+  bool connected() const;   // Returns true if every shard is connected.
+  Metrics metrics() const;  // Returns the sum over all shards.
+  // Closes the connections, joins their threads and fails all outstanding requests with kCanceled.
   void stop();
-  bool connected() const { return connected_.load(); }
-  Metrics metrics() const;
 
  private:
-  using Clock = std::chrono::steady_clock;
-  struct Pending {
-    Bytes frame;
-    Callback done;
-    Clock::time_point retry_at{};  // The request is not sent before this time.
-    std::chrono::milliseconds retry_delay{0};
-    bool waits_for_retry = false;
-    uint64_t first_id = 0;
-    std::string reason;  // Why the request is being retried.
-  };
-
-  template <typename Reply, typename Send>
-  static Result<Reply> wait_for(Send send);
-
+  std::span<const std::unique_ptr<ShardConnection>> connections() const { return {connections_.data(), shard_count()}; }
   template <typename Request>
-  void enqueue(Request request, Callback done, const PageRetry& retry = {}) {
+  void send_to(uint32_t number, Request& request, Callback done) {
     request.request_id = next_id_.fetch_add(1);
-    post(request.request_id, wire::encode(request), std::move(done), retry);
+    connections_[number]->post(request.request_id, wire::encode(request), std::move(done));
   }
-  void post(uint64_t id, Bytes frame, Callback done, const PageRetry& retry);
-  void send_or_queue(ByteView frame) REQUIRES(mutex_);
-
-  void run_reader();
-  struct Connection {
-    std::shared_ptr<auth::Channel> socket;
-    HostPort pageserver;
-  };
-  struct Attempt {
-    HostPort pageserver;
-    Clock::time_point started_at;
-    std::thread thread = {};
-    std::optional<Result<Connection>> result = {};  // Set by the thread, as its last action.
-    bool is_abandoned = false;                      // If true, the result is discarded.
-  };
-  // Returns the attempt for this pageserver whose result nobody has taken yet, and starts one if there is none.
-  Attempt& attempt_for(const HostPort& pageserver) REQUIRES(mutex_);
-  Result<Connection> take_result(Attempt& attempt) REQUIRES(mutex_);
-  void abandon_attempts() REQUIRES(mutex_);
-  void leave_if_silent() REQUIRES(mutex_);
-  Result<Connection> connect_any();
-  Result<Connection> connect(const HostPort& pageserver);
-  Status handshake(auth::Channel& socket);
-  Status read_responses(auth::Channel& socket);
-  void use_connection(const Connection& link);
-  void disconnect_if_obsolete() REQUIRES(mutex_);
-  void dispatch(const wire::ServerMessage& message);
-  void retry_later(std::map<uint64_t, Pending>::iterator pending) REQUIRES(mutex_);
-  bool is_fatal(const Error& error) const;
-  void report_fatal_error(const Error& error);
-  void fail_all(const Error& error);
-  bool wait_before_reconnect(std::chrono::milliseconds time);  // Returns false if the client is stopping.
-
-  void run_sender();
-  void queue_due_retries() REQUIRES(mutex_);
+  void route_pages(const wire::GetPagesRequest& request, const std::shared_ptr<PagesCallback>& done,
+                   const PageRetry& retry);
+  void on_fatal_error(const Error& error);
+  void close_all(const Error& error);
 
   const Options options_;
   std::atomic<uint64_t> next_id_{1};
-  std::atomic<bool> connected_{false};
-  std::atomic<uint64_t> responses_{0};
-  std::atomic<uint64_t> connects_{0};
-  std::atomic<uint64_t> retries_{0};
-
-  mutable Mutex mutex_;
-  CondVar changed_;
-  bool stopping_ GUARDED_BY(mutex_) = false;
-  std::optional<Error> final_error_ GUARDED_BY(mutex_);  // Set once fenced or stopped. Later requests fail at once.
-  std::map<uint64_t, Pending> pending_ GUARDED_BY(mutex_);
-  Bytes unsent_ GUARDED_BY(mutex_);              // Bytes queued for the current connection.
-  bool sender_busy_ GUARDED_BY(mutex_) = false;  // The sender thread is writing to the socket, so no other thread may.
-  std::shared_ptr<auth::Channel> socket_ GUARDED_BY(mutex_);
-  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.pageservers;
-  HostPort connected_to_ GUARDED_BY(mutex_);  // This field and the next three are valid while socket_ is set.
-  bool may_request_progress_ GUARDED_BY(mutex_) = false;
-  wire::ProgressReply progress_ GUARDED_BY(mutex_);
-  Clock::time_point progress_at_ GUARDED_BY(mutex_);
-  bool was_connected_ GUARDED_BY(mutex_) = false;
-  std::string connect_error_ GUARDED_BY(mutex_);
-  bool has_new_addresses_ GUARDED_BY(mutex_) = false;  // True if they have changed since connect_any() read them.
-  std::list<Attempt> attempts_ GUARDED_BY(mutex_);
-  // What leave_if_silent() saw at its previous check. `oldest_id` is 0 if no request was outstanding.
-  struct SilenceCheck {
-    Clock::time_point at;
-    uint64_t oldest_id, responses;
-  };
-  SilenceCheck silence_check_ GUARDED_BY(mutex_) = {};
-
-  std::thread reader_;
-  std::thread sender_;
+  std::once_flag fatal_error_reported_;
+  Mutex mutex_;
+  bool is_closed_ GUARDED_BY(mutex_) = false;
+  // Requests need no lock. A connection is set, under mutex_, before striping_ counts it, and is never replaced.
+  std::array<std::unique_ptr<ShardConnection>, pg::kShardsMax> connections_;
+  std::atomic<pg::Striping> striping_{pg::Striping{.count = 0}};
 };
-
-template <typename Reply, typename Send>
-Result<Reply> PageClient::wait_for(Send send) {
-  struct ResponseSlot {
-    Mutex mutex;
-    CondVar arrived;
-    std::optional<Result<Reply>> value GUARDED_BY(mutex);
-  };
-  auto response = std::make_shared<ResponseSlot>();
-  send([response](Result<const wire::ServerMessage*> message) {
-    const MutexLock lock(response->mutex);
-    response->value = reply_of<Reply>(message);
-    response->arrived.notify_all();
-  });
-  MutexLock lock(response->mutex);
-  response->arrived.wait(lock, [&]() REQUIRES(response->mutex) { return response->value.has_value(); });
-  return std::move(*response->value);
-}
 
 }  // namespace helium::agent

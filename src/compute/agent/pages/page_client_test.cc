@@ -3,6 +3,7 @@
 
 #include "compute/agent/pages/page_client.h"
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -37,6 +38,10 @@ class FakePageserver {
     }
     thread_.join();
   }
+  wire::Hello last_hello() {
+    const MutexLock lock(mutex_);
+    return hello_;
+  }
   HostPort address() const { return {"127.0.0.1", local_port(listener_)}; }
 
   static std::optional<wire::ClientMessage> receive(const Fd& socket) {
@@ -67,6 +72,8 @@ class FakePageserver {
       }
       const auto hello = receive(*socket);
       if (!hello) continue;
+      if (const MutexLock lock(mutex_); std::holds_alternative<wire::Hello>(*hello))
+        hello_ = std::get<wire::Hello>(*hello);
       serve_(*socket, connection);
       shutdown_socket(*socket);
     }
@@ -77,6 +84,7 @@ class FakePageserver {
   std::atomic<bool> stopping_{false};
   Mutex mutex_;
   std::shared_ptr<Fd> present_;
+  wire::Hello hello_;
   std::thread thread_;
 };
 
@@ -93,9 +101,11 @@ void respond_with_pages(const Fd& socket, const wire::GetPagesRequest& request) 
   FakePageserver::reply(socket, reply);
 }
 
+ShardRoutes one_shard(std::vector<HostPort> pageservers) { return {{{0, std::move(pageservers)}}}; }
+
 PageClient::Options options_for(const FakePageserver& server) {
   PageClient::Options options;
-  options.pageservers = {server.address()};
+  options.routes = one_shard({server.address()});
   options.term = 7;
   return options;
 }
@@ -148,10 +158,10 @@ TEST(PageClient, SwitchesToANewPageserverAndResetsTheProgress) {
   PageClient client(options_for(one));
   ASSERT_EQ(responder(client), 1u);
   client.request_progress({});
-  client.set_pageservers({two.address(), one.address()});
+  client.set_routes(one_shard({two.address(), one.address()}));
   EXPECT_EQ(responder(client), 1u);
   EXPECT_EQ(client.progress().received_lsn, Lsn(1));
-  client.set_pageservers({two.address()});
+  client.set_routes(one_shard({two.address()}));
   EXPECT_EQ(responder(client), 2u);
   EXPECT_EQ(client.progress().received_lsn, Lsn());
 }
@@ -168,7 +178,7 @@ TEST(PageClient, LeavesASilentPageserverForTheNextOne) {
   });
   PageClient client(options_for(silent));
   while (!client.connected()) std::this_thread::sleep_for(milliseconds(1));
-  client.set_pageservers({silent.address(), next.address()});
+  client.set_routes(one_shard({silent.address(), next.address()}));
   EXPECT_EQ(responder(client), 2u);
 }
 
@@ -183,8 +193,8 @@ TEST(PageClient, DoesNotWaitForAHandshakeWithTheOldAddress) {
     });
     PageClient client(options_for(*silent));
     while (!has_hello) std::this_thread::sleep_for(milliseconds(1));
-    client.set_pageservers(keeps_old_address ? std::vector{silent->address(), two.address()}
-                                             : std::vector{two.address()});
+    client.set_routes(
+        one_shard(keeps_old_address ? std::vector{silent->address(), two.address()} : std::vector{two.address()}));
     EXPECT_EQ(responder(client), 2u);
     const bool is_early = !has_given_up;
     silent.reset();
@@ -202,9 +212,9 @@ TEST(PageClient, APageserverThatLacksTheTenantIsSkipped) {
   FakePageserver one(
       [](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
   FakePageserver two(responding_with(2));
-  PageClient client({.pageservers = {one.address(), two.address()}});
+  PageClient client({.routes = one_shard({one.address(), two.address()})});
   EXPECT_EQ(responder(client), 2u);
-  EXPECT_EQ(client.pageserver(), two.address());
+  EXPECT_EQ(client.shard(0).pageserver(), two.address());
 }
 
 TEST(PageClient, RetryableErrorsAreRetried) {
@@ -408,6 +418,136 @@ TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
   for (const auto& [blkno, byte] : pages) EXPECT_EQ(byte, static_cast<std::byte>(blkno));
   client.stop();
   EXPECT_EQ(requested.pages.size(), 3u);
+}
+
+// ---- Shards
+
+ShardRoutes routes_to(const std::vector<const FakePageserver*>& servers) {
+  ShardRoutes routes{.stripe_blocks = 2};
+  for (const FakePageserver* each : servers)
+    routes.shards.push_back({routes.shards.empty() ? 0u : 9u, {each->address()}});
+  return routes;
+}
+
+// Serves one of four shards. Except for shard 0, the pageserver does not know the shard at first.
+FakePageserver::Serve one_of_four(uint32_t number) {
+  return [number](const Fd& socket, int connection) {
+    if (number > 0 && connection == 1)
+      return FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no such shard"}});
+    handshake(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      const auto& request = std::get<wire::GetPagesRequest>(*message);
+      const auto owns = [&](uint32_t blkno) {
+        return pg::BlockOwnership{number, {4, 2}}.owns(std::get<pg::RelTag>(request.owner), blkno);
+      };
+      if (std::ranges::all_of(request.blknos, owns))
+        respond_with_pages(socket, request);
+      else
+        FakePageserver::reply(socket, wire::ErrorReply{request.request_id, {ErrorCode::kUnavailable, "not owned"}});
+    }
+  };
+}
+
+TEST(PageClient, EachBlockArrivesOnceFromItsOwnerWhileShardsAreAdded) {
+  FakePageserver zero(one_of_four(0)), one(one_of_four(1)), two(one_of_four(2)), three(one_of_four(3));
+  PageClient client({.routes = routes_to({&zero})});
+  constexpr uint32_t kBlocks = 3000;
+  std::vector<std::atomic<int>> arrivals(kBlocks);
+  std::atomic<uint32_t> total{0};
+  const auto request_range = [&](uint32_t first, uint32_t end) {
+    for (; first < end; first += 3) {
+      client.get_pages({0, kRel, {}, {first, first + 1, first + 2}}, [&](auto blknos, const auto& reply) {
+        for (size_t i = 0; reply && i < blknos.size(); ++i)
+          arrivals[blknos[i]] += (*reply)->pages[i].page[0] == static_cast<std::byte>(blknos[i]);
+        total += blknos.size();
+      });
+    }
+  };
+  request_range(0, 300);
+  while (client.metrics().retries == 0) std::this_thread::sleep_for(milliseconds(1));
+  std::thread concurrent(request_range, 300, kBlocks);
+  client.set_routes(routes_to({&zero, &one}));
+  client.set_routes(routes_to({&zero, &one, &two, &three}));
+  concurrent.join();
+  while (total < kBlocks) std::this_thread::sleep_for(milliseconds(1));
+  client.stop();
+  EXPECT_EQ(total, kBlocks);
+  EXPECT_TRUE(std::ranges::all_of(arrivals, [](const auto& each) { return each == 1; }));
+  EXPECT_EQ(three.last_hello().shard(), ShardId(TenantId(), 3, 9));
+}
+
+TEST(ShardConnection, RefusesARequestThatWasRoutedJustBeforeASplit) {
+  FakePageserver server(responding_with(1));
+  ShardConnection connection({.pageservers = {server.address()}});
+  connection.set_shard_count(2);
+  std::atomic<bool> is_refused{false};
+  const auto done = [&](auto message) { is_refused = !message && message.error().code == ErrorCode::kUnavailable; };
+  connection.post(1, wire::encode(wire::RelInfoRequest{1}), done, {}, 1);
+  connection.close({ErrorCode::kCanceled, "the test has ended"});
+  connection.join();
+  EXPECT_TRUE(is_refused);
+}
+
+TEST(PageClient, AnyShardCanRefuseTheStartOfAPrimary) {
+  std::atomic<PageClient*> started{nullptr};
+  FakePageserver zero([](const Fd& socket, int) {
+    for (handshake(socket); auto message = FakePageserver::receive(socket);)
+      FakePageserver::reply(socket, wire::BootstrapReply{std::get<wire::BootstrapRequest>(*message).request_id, 15});
+  });
+  FakePageserver ahead([&](const Fd& socket, int) {
+    for (handshake(socket); auto message = FakePageserver::receive(socket);) {
+      const auto& request = std::get<wire::BootstrapRequest>(*message);
+      EXPECT_EQ(request.wal_source, "donor:1");
+      while (started.load()->shard(0).oldest_outstanding()) std::this_thread::sleep_for(milliseconds(1));
+      if (request.lsn < Lsn(16))
+        FakePageserver::reply(socket, wire::ErrorReply{request.request_id, {ErrorCode::kExists, "more was committed"}});
+      else
+        FakePageserver::reply(socket, wire::ProgressReply{request.request_id});
+    }
+  });
+  std::atomic<int> conflicts{0};
+  PageClient client({.routes = routes_to({&zero, &ahead}), .on_history_conflict = [&](const Error&) { ++conflicts; }});
+  started = &client;
+  EXPECT_TRUE(client.call<wire::BootstrapReply>(wire::BootstrapRequest{0, Lsn(16), "donor:1"}));
+  ASSERT_FALSE(client.call<wire::BootstrapReply>(wire::BootstrapRequest{0, Lsn(8), "donor:1"}));
+  EXPECT_EQ(conflicts, 1);
+  EXPECT_EQ(client.call<wire::RelInfoReply>(wire::RelInfoRequest()).error().code, ErrorCode::kExists);
+}
+
+TEST(PageClient, TheSlowestShardDecidesTheProgress) {
+  FakePageserver zero(responding_with(80)), one(responding_with(64)), two(responding_with(48));
+  FakePageserver silent([](const Fd& socket, int) {
+    for (handshake(socket); FakePageserver::receive(socket);) continue;
+  });
+  PageClient client({.routes = routes_to({&zero, &one})});
+  PageserverSource source({&client, Lsn(8), [] { return Lsn(80); }});
+  while (!source.can_serve(Lsn(64))) std::this_thread::sleep_for(milliseconds(1));
+  EXPECT_FALSE(source.can_serve(Lsn(72)));
+  client.set_routes(routes_to({&zero, &one, &two, &silent}));
+  for (; !client.shard(2).progress().received_lsn.is_valid(); std::this_thread::sleep_for(milliseconds(1)))
+    client.request_progress({});
+  EXPECT_EQ(client.progress().received_lsn, Lsn(48));
+  EXPECT_FALSE(source.can_serve(Lsn(16)));
+  EXPECT_EQ(client.slowest_shard().pageserver(), silent.address());
+}
+
+TEST(ShardRoutes, OnlySplitsAndMovesChangeThem) {
+  const auto parse = [](int stripe_blocks, std::string_view further) {
+    return parse_shard_routes(
+        fmt::format(R"({{"shard_routes":{{"stripe_blocks":{},"shards":[{{"split":0,"pageservers":["a:1"]}}{}]}}}})",
+                    stripe_blocks, further));
+  };
+  const std::string second = R"(,{"split":3,"pageservers":["b:1","c:1"]})";
+  EXPECT_FALSE(parse(0, ""));
+  EXPECT_FALSE(parse(2, second + second));
+  EXPECT_FALSE(parse(2, R"(,{"split":3,"pageservers":[]})"));
+  ShardRoutes routes = parse(128, "").value();
+  EXPECT_TRUE(routes.update(parse(2, second).value()));
+  EXPECT_TRUE(routes.update(parse(128, "").value()));
+  EXPECT_FALSE(routes.update(parse(4, second).value()));
+  EXPECT_FALSE(routes.update(parse(2, R"(,{"split":4,"pageservers":["b:1"]})").value()));
+  ASSERT_EQ(routes.striping(), (pg::Striping{2, 2}));
+  EXPECT_EQ(routes.shards[1].pageservers.back(), (HostPort{"c", 1}));
 }
 
 }  // namespace

@@ -46,69 +46,58 @@ void PageserverSource::request_rels(uint32_t spcnode, uint32_t dbnode, RelsDone 
 
 void PageserverSource::request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                                      vfs::Priority priority, PagesDone done) {
-  fetch({file, std::move(blknos), not_modified_since, priority, std::move(done), {}});
+  fetch({file, not_modified_since, priority, std::move(done), {}}, std::move(blknos));
 }
 
 // The pageserver ingests only committed WAL, so an LSN that it has received is committed.
 bool PageserverSource::can_serve(Lsn lsn) {
   if (!options_.writes_are_stored()) return false;
   lsn = options_.to_storage_lsn(lsn);
-  if (lsn <= options_.start_lsn || lsn <= options_.client->progress().received_lsn) return true;
+  if (lsn <= options_.start_lsn || lsn <= options_.client->received_by_all_lsn()) return true;
   options_.client->request_progress({});
   return false;
 }
 
-void PageserverSource::fetch(const Fetch& full_request) {
-  const bool uses_prefetch_client = full_request.priority == vfs::Priority::kPrefetch && options_.prefetch_connection &&
+void PageserverSource::fetch(const Fetch& request, std::vector<uint32_t> blknos) {
+  const bool uses_prefetch_client = request.priority == vfs::Priority::kPrefetch && options_.prefetch_connection &&
                                     (options_.prefetch_connection->connected() || !options_.client->connected());
   PageClient& client = uses_prefetch_client ? *options_.prefetch_connection : *options_.client;
-  for (auto from = full_request.blknos.begin(); from != full_request.blknos.end();) {
-    const auto to = from + std::min<ptrdiff_t>(full_request.blknos.end() - from, wire::kMaxPagesPerRequest);
-    Fetch part{full_request.file,     {from, to},        full_request.not_modified_since,
-               full_request.priority, full_request.done, full_request.retry};
-    client.send(
-        wire::GetPagesRequest{0, full_request.file, read_at(full_request.not_modified_since), {from, to}},
-        [this, request = std::move(part)](Result<const wire::ServerMessage*> message) {
-          on_response(request, PageClient::reply_of<wire::GetPagesReply>(message));
-        },
-        full_request.retry);
-    from = to;
-  }
+  client.get_pages(
+      {0, request.file, read_at(request.not_modified_since), std::move(blknos)},
+      [this, request](std::span<const uint32_t> part, const auto& reply) { on_response(request, part, reply); },
+      request.retry);
 }
 
-void PageserverSource::on_response(const Fetch& request, const Result<wire::GetPagesReply>& reply) {
-  if (reply && reply->pages.size() != request.blknos.size())
-    return on_response(request, fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages"));
+void PageserverSource::on_response(const Fetch& request, std::span<const uint32_t> blknos,
+                                   const Result<const wire::GetPagesReply*>& reply) {
   std::vector<vfs::FetchedPage> pages;
   std::vector<uint32_t> retry_blknos;
   PageRetry retry = request.retry;
-  for (size_t i = 0; i < request.blknos.size(); ++i) {
-    const std::optional<Error> error = reply ? reply->pages[i].error : std::optional(reply.error());
+  for (size_t i = 0; i < blknos.size(); ++i) {
+    const std::optional<Error> error = reply ? (*reply)->pages[i].error : std::optional(reply.error());
     if (!error) {
       pages_fetched_.fetch_add(1, std::memory_order_relaxed);
-      pages.push_back({request.blknos[i], reply->pages[i].page});
+      pages.push_back({blknos[i], (*reply)->pages[i].page});
     } else if (reply && is_retryable_page_error(error->code)) {
-      retry_blknos.push_back(request.blknos[i]);
+      retry_blknos.push_back(blknos[i]);
       retry.reason = error->message;
     } else {
       page_errors_.fetch_add(1, std::memory_order_relaxed);
-      pages.push_back({request.blknos[i], fail(*error)});
+      pages.push_back({blknos[i], fail(*error)});
     }
   }
   if (!pages.empty()) request.done(pages);
   if (retry_blknos.empty()) return;
   retry.delay = kListBackoff.next(retry.delay);
-  if (retry.first_id == 0) retry.first_id = reply->request_id;
-  fetch({request.file, std::move(retry_blknos), request.not_modified_since, request.priority, request.done,
-         std::move(retry)});
+  if (retry.first_id == 0) retry.first_id = (*reply)->request_id;
+  fetch({request.file, request.not_modified_since, request.priority, request.done, std::move(retry)},
+        std::move(retry_blknos));
 }
 
 PageClient::Metrics PageserverSource::client_metrics() const {
-  const PageClient::Metrics a = options_.client->metrics();
-  const PageClient::Metrics b =
-      options_.prefetch_connection ? options_.prefetch_connection->metrics() : PageClient::Metrics();
-  return {a.requests + b.requests, a.responses + b.responses, a.connects + b.connects, a.retries + b.retries,
-          a.in_flight + b.in_flight};
+  PageClient::Metrics sum = options_.client->metrics();
+  if (options_.prefetch_connection) sum += options_.prefetch_connection->metrics();
+  return sum;
 }
 
 PageserverSource::Metrics PageserverSource::metrics() const { return {pages_fetched_.load(), page_errors_.load()}; }

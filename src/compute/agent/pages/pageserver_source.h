@@ -31,7 +31,7 @@ class PageserverSource : public vfs::PageSource {
     // false while PostgreSQL may write blocks that storage does not have. Both call WalRole (wal_role.h).
     std::function<Lsn(Lsn)> to_storage_lsn = std::identity();
     std::function<bool()> writes_are_stored = [] { return true; };
-    // A second pageserver connection. While it is connected, it carries the prefetch requests that no process is
+    // A second connection to each shard. While it is connected, it carries the prefetch requests that no process is
     // waiting for yet.
     PageClient* prefetch_connection = nullptr;
   };
@@ -48,22 +48,23 @@ class PageserverSource : public vfs::PageSource {
   void request_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                      vfs::Priority priority, PagesDone done) override;
   bool can_serve(Lsn lsn) override;
+  uint32_t shard_count() const override { return options_.client->shard_count(); }
 
   Metrics metrics() const;
-  PageClient::Metrics client_metrics() const;  // Returns the sum over both connections.
+  PageClient::Metrics client_metrics() const;  // Returns the sum over all connections.
 
  private:
   wire::ReadAt read_at(Lsn not_modified_since) const;
   struct Fetch {
     vfs::BlockFile file;
-    std::vector<uint32_t> blknos;
     Lsn not_modified_since;
     vfs::Priority priority;
     PagesDone done;
     PageRetry retry;
   };
-  void fetch(const Fetch& full_request);
-  void on_response(const Fetch& request, const Result<wire::GetPagesReply>& reply);
+  void fetch(const Fetch& request, std::vector<uint32_t> blknos);
+  void on_response(const Fetch& request, std::span<const uint32_t> blknos,
+                   const Result<const wire::GetPagesReply*>& reply);
 
   const Options options_;
   std::atomic<uint64_t> pages_fetched_{0};

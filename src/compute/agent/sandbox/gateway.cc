@@ -27,7 +27,8 @@ namespace {
 constexpr Timeout kGatewayTimeout{5000};
 constexpr Timeout kStorageApiTimeout{60'000};
 constexpr size_t kGatewayRequestBytesMax = 4096;
-constexpr int kGatewayThreadsMax = 48;
+// An agent keeps two connections to each shard, and one to another machine occupies a thread.
+constexpr int kGatewayThreadsMax = 48 + 2 * pg::kShardsMax;
 // On average, the gateway accepts one connection per interval. Unused time is saved up to kGatewayBurst.
 constexpr Timeout kGatewayInterval{5}, kGatewayBurst{1000};
 

@@ -316,9 +316,9 @@ std::string status_json(const Compute& compute) {
   if (const std::shared_ptr<ComputeRun> compute_run = compute.current_run()) {
     if (compute_run->cache() != nullptr) add_warm_start_status(body, *compute_run);
     body["start_lsn"] = to_string(compute_run->role().start_lsn());
-    const PageClient* client = compute_run->page_client();
-    body["pageserver"] = {{"address", to_string(compute_run->pageserver())},
-                          {"connected", client != nullptr && client->connected()}};
+    for (const auto& [pageserver, is_connected] : compute_run->shards())
+      body["shards"].push_back({{"address", to_string(pageserver)}, {"connected", is_connected}});
+    body["pageserver"] = body["shards"][0];
     if (compute_run->cache() != nullptr) add_cache_status(body, compute_run->cache()->metrics());
     body["waiting_for"] = describe(compute_run->waits());
     if (const PrimaryWal* primary = compute_run->primary()) add_primary_status(body, *primary, spec);
@@ -454,11 +454,11 @@ void add_routes(http::Server& server, Compute& compute, SuspendController& suspe
   add_statistics_routes(server, compute, suspend_controller.session());
   add_suspend_routes(server, suspend_controller);
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
-    Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
-    if (!pageservers) return http::error_response(pageservers.error());
+    const Result<ShardRoutes> routes = parse_shard_routes(request.body);
+    if (!routes) return http::error_response(routes.error());
     Result<std::vector<HostPort>> apis = parse_addresses(request.body, "pageserver_apis");
     if (!apis) return http::error_response(apis.error());
-    compute.set_pageservers(std::move(*pageservers));
+    if (const Status updated = compute.update_routes(*routes); !updated) return http::error_response(updated.error());
     if (!apis->empty()) compute.peers().set_pageserver_apis(std::move(*apis));
     return http::Response{200, "{}"};
   });

@@ -237,11 +237,11 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   return {};
 }
 
-// Returns true if `lsn` is at most `distance_bytes` ahead of the WAL that the pageserver has received. Replay is paused
+// Returns true if `lsn` is at most `distance_bytes` ahead of the WAL that every shard has received. Replay is paused
 // otherwise. Blocks that replay changes ahead of the pageserver cannot be evicted from the cache, and replay never
 // waits for cache space, so without this limit those blocks would fill the disk.
 bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
-  const Lsn pageserver_lsn = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
+  const Lsn pageserver_lsn = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.received_by_all_lsn()});
   pageserver_lsn_ = pageserver_lsn.bytes();
   if (lsn > pageserver_lsn + distance_bytes / 2) client.request_progress({});
   is_throttled_ = lsn > pageserver_lsn + distance_bytes;

@@ -59,7 +59,7 @@ void WalThrottle::send_progress_request(Clock::time_point now, const Backpressur
     request.safekeeper = next_wal_source(request.commit_lsn);
     received_at_ = now;
   }
-  client_.request_progress(std::move(request));
+  client_.request_progress(request);
   requested_at_ = now;
 }
 

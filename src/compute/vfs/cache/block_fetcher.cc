@@ -15,6 +15,7 @@ namespace {
 
 // Blocks per request. Storage works on several requests in parallel, while PostgreSQL reads the blocks of the first.
 constexpr uint32_t kBlocksPerRequest = 64;
+// The next three limits are for each shard, so that one scan keeps all shards busy.
 constexpr uint32_t kWindowBlocksMax = 512;
 constexpr uint32_t kMaxPrefetchInFlight = 1024;
 constexpr uint32_t kMaxPrefetchedBlocks = 4096;  // Limit on prefetched blocks that are in flight or unread.
@@ -34,25 +35,27 @@ bool BlockFetcher::is_short_of_slots() const {
 }
 
 uint32_t BlockFetcher::prefetch_limit() const {
-  return is_short_of_slots() ? 0 : std::min(disk_space_.budget() / 8, kMaxPrefetchedBlocks);
+  return is_short_of_slots() ? 0 : std::min(disk_space_.budget() / 8, kMaxPrefetchedBlocks * source_->shard_count());
 }
 
 uint32_t BlockFetcher::prefetch_allowance() {
-  const uint32_t limit = prefetch_limit();
+  const uint32_t limit = prefetch_limit(), shards = source_->shard_count();
   const auto used = [this]() REQUIRES(mutex_) { return prefetch_in_flight_ + static_cast<uint32_t>(unread_.size()); };
-  if (used() + kWindowBlocksMax > limit) {
+  if (used() + kWindowBlocksMax * shards > limit) {
     std::erase_if(unread_, [slots = arena_.block_slots(), now = Clock::now()](const UnreadBlock& each) {
       const BlockSlots::Owner owner = slots.owner(each.slot);
       return (slots.heat(each.slot).load(std::memory_order_relaxed) & kFetchedMark) == 0 ||
              block_id(owner.entry, owner.blkno) != each.block || now - each.since > kUnreadExpiry;
     });
   }
-  return std::min(limit - std::min(limit, used()), kMaxPrefetchInFlight - prefetch_in_flight_);
+  return std::min(limit - std::min(limit, used()), kMaxPrefetchInFlight * shards - prefetch_in_flight_);
 }
 
 // Returns the largest allowed readahead window, in blocks. It is half of what may still be prefetched, so that one
 // sequential scan always leaves some for another.
-uint32_t BlockFetcher::max_window_size() { return std::min(prefetch_allowance() / 2, kWindowBlocksMax); }
+uint32_t BlockFetcher::max_window_size() {
+  return std::min(prefetch_allowance() / 2, kWindowBlocksMax * source_->shard_count());
+}
 
 // --- Requests ---
 

@@ -6,6 +6,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
+#include "common/state/shard_routes.h"
 #include "common/state/endpoint.h"
 #include "common/state/error_codes.h"
 #include "common/state/postgres_builds.h"
@@ -112,13 +113,14 @@ Result<Lsn> build_upgraded_timeline(state::Cluster& cluster, const Operation& op
   HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster, id));
   const state::PageserverConfig pageserver = config.pageserver_of(id.tenant);
   const char* mode = options.is_dry_run ? "dry-run" : options.is_forced ? "forced" : "strict";
-  HELIUM_ASSIGN(const std::vector<std::string> warnings,
-                run_upgrade(cluster, operation, dir, library_settings,
-                            {to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
-                             to_string(id.tenant), to_string(point.timeline), std::to_string(source->pg_version),
-                             to_string(point.lsn), to_string(point.renewal_lsn),
-                             state::credentials_file(cluster, auth::kControlCredentialsName).string(),
-                             old_programs.string(), new_programs.string(), std::to_string(options.pg_version), mode}));
+  HELIUM_ASSIGN(
+      const std::vector<std::string> warnings,
+      run_upgrade(cluster, operation, dir, library_settings,
+                  {state::shard_routes_field(config, id.tenant, state::RouteAddresses::kDirect).dump(),
+                   to_string(config.http_address(pageserver)), to_string(id.tenant), to_string(point.timeline),
+                   std::to_string(source->pg_version), to_string(point.lsn), to_string(point.renewal_lsn),
+                   state::credentials_file(cluster, auth::kControlCredentialsName).string(), old_programs.string(),
+                   new_programs.string(), std::to_string(options.pg_version), mode}));
   const auto report = [&](const std::string& text) { store_progress(cluster, operation, text); };
   report("Importing the upgraded copy");
   HELIUM_ASSIGN(const Lsn start_lsn, import_transferred(cluster, dir, [] { return false; }, report));
