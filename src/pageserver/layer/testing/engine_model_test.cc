@@ -28,17 +28,20 @@ class EngineModel : public ::testing::Test {
     count = from_environment("HELIUM_ENGINE_SEEDS", count);
     Outcome sum;
     for (uint64_t seed = first; seed < first + count; ++seed) {
-      const Outcome outcome = run_schedule({.seed = seed, .steps = steps});
+      const Schedule schedule{.seed = seed, .steps = steps, .has_splits = seed % 11 < 4};
+      const Outcome outcome = run_schedule(schedule);
       EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
-      EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
+      EXPECT_TRUE(seed % 20 != 0 || run_schedule(schedule) == outcome)
           << "seed " << seed << " gave a different outcome on a second run";
-      for (const auto counter : {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions,
-                                 &Outcome::takeovers, &Outcome::reads, &Outcome::overtaken_jobs})
+      for (const auto counter :
+           {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions, &Outcome::takeovers,
+            &Outcome::reads, &Outcome::overtaken_jobs, &Outcome::narrowings, &Outcome::new_shards})
         sum.*counter += outcome.*counter;
     }
     std::printf(
         "%lu schedules: %lu jobs (%lu overtaken), %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
         count, sum.jobs, sum.overtaken_jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
+    std::printf("%lu narrowings, %lu new shards\n", sum.narrowings, sum.new_shards);
   }
 
   static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
@@ -93,10 +96,11 @@ TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
 TEST_F(EngineModel, EveryPlantedBugIsFound) {
   if (kSanitized) GTEST_SKIP() << "this tests the model, not the engine";
   for (int bug = 1; bug < static_cast<int>(Bug::kCount); ++bug) {
+    const bool has_splits = static_cast<Bug>(bug) >= Bug::kForeignBlockIsRead;
     uint64_t seed = 0;
     std::string violation;
     while (violation.empty() && seed < 1000)
-      violation = run_schedule({.seed = ++seed, .bug = static_cast<Bug>(bug)}).violation;
+      violation = run_schedule({.seed = ++seed, .bug = static_cast<Bug>(bug), .has_splits = has_splits}).violation;
     EXPECT_NE(violation, "") << "bug " << bug;
     std::printf("bug %d, seed %lu: %.100s\n", bug, seed, violation.c_str());
   }

@@ -35,6 +35,11 @@ enum class Bug {
   kJobReadsCurrentLayers,  // a job reads the current layers instead of those that it started with
   kIndexBeforeEditFile,    // an edit file counts as uploaded while its upload is still in flight
   kEditFileNotSynced,
+  // The remaining bugs need a schedule with splits.
+  kForeignBlockIsRead,   // a shard does not refuse the blocks of other shards
+  kNoCheckAfterRead,     // the ownership is checked only before a read
+  kOwnershipNotShared,   // a timeline follows its own index, although its ancestor has narrowed
+  kOwnershipNotDurable,  // a restart forgets that the ownership has narrowed
   kCount,
 };
 
@@ -47,7 +52,9 @@ struct Simulation {
   MemoryStore objects;
   std::vector<std::function<Status()>> in_flight;  // uploads and removals that are still in flight
 
-  bool bug_changes_index() const { return bug == Bug::kInheritedNotTruncated || bug == Bug::kPromotionNotResumed; }
+  bool bug_changes_index() const {
+    return bug == Bug::kInheritedNotTruncated || bug == Bug::kPromotionNotResumed || bug == Bug::kOwnershipNotDurable;
+  }
   uint64_t below(uint64_t bound) { return random() % bound; }
   bool one_in(uint64_t n) { return n > 0 && below(n) == 0; }
 };
@@ -221,8 +228,19 @@ class Machine final : public Disk, public ObjectStore {
     void sync() override { file.file->is_synced = true; }
   };
 
+  static TimelineIndex without_ownership(TimelineIndex index) {
+    const auto reset = [](std::vector<LayoutEntry>& stack) {
+      for (LayoutEntry& entry : stack)
+        if (entry.layer) entry.layer->filtered_count = 1;
+    };
+    index.ownership = {};
+    reset(index.layout.level0);
+    for (size_t i = 0; i < index.layout.partitions.size(); ++i) reset(index.layout.partitions.edit(i).stack);
+    return index;
+  }
   Result<Bytes> read_index_with_bug(ByteView index_file) const {
     HELIUM_ASSIGN(TimelineIndex index, decode_timeline_index(index_file));
+    if (simulation_.bug == Bug::kOwnershipNotDurable) return encode_timeline_index(without_ownership(index));
     if (simulation_.bug == Bug::kPromotionNotResumed) index.former_ancestor = {};
     for (size_t i = 0; i < index.layout.partitions.size(); ++i) {
       KeyPartition& partition = index.layout.partitions.edit(i);

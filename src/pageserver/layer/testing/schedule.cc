@@ -108,7 +108,7 @@ class World {
     StoreOptions options = options_;
     options.disk = server.machine;
     options.block_cache = std::make_shared<BlockCache>(simulation_.one_in(16) ? 0 : 1 << 30);
-    if (has_store_) options.remote = std::make_shared<RemoteTenant>(server.machine, TenantId());
+    if (has_store_) options.remote = std::make_shared<RemoteTenant>(server.machine, shard_);
     server.tenant = std::make_unique<TenantStore>("", options, server.name);
     without_failures([&] {
       require_ok(server.machine->make_dirs("timelines"));
@@ -162,7 +162,7 @@ class World {
            (!has_store_ || server.tenant->remote()->generation() == read_only_tenant().newest_claim()->generation);
   }
   RemoteTenant read_only_tenant() {
-    return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &simulation_.objects), TenantId()};
+    return {std::shared_ptr<ObjectStore>(std::shared_ptr<void>(), &simulation_.objects), shard_};
   }
 
   // --- steps ---
@@ -185,6 +185,8 @@ class World {
     if (!server.tenant->check_attached() && simulation_.one_in(2))
       return attach(server, TenantStore::AttachMode::kOnlyIfOwner);
 
+    if (schedule_.has_splits && simulation_.one_in(50)) return without_failures([&] { change_to_new_shard(server); });
+
     Branch& branch = branches_[simulation_.one_in(3) ? 0 : simulation_.below(branches_.size())];
     server.is_busy = true;
     (void)server.tenant->finish_removals();
@@ -202,6 +204,7 @@ class World {
     for (int i = 0; i < 8 && !ancestors_are_caught_up(server, branch); ++i)
       (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
     if (!opened.jobs.empty() && simulation_.one_in(5)) finish_job(server, branch, opened);
+    if (schedule_.has_splits && simulation_.one_in(40)) narrow(store);
     if (choice < 36) {
       for (uint64_t i = simulation_.below(14); i > 0; --i)
         branch.wal.push_back(next_record(branch.wal.back(), simulation_));
@@ -244,6 +247,42 @@ class World {
     }
   }
 
+  // Narrows a tree to the ownership of the last split. If it has that already, there is another split.
+  void narrow(TimelineStore& store) {
+    if (store.ownership().striping.count == striping_.count && striping_.count < kShardCountMax) striping_.count *= 2;
+    outcome_.narrowings += store.ownership().striping.count < striping_.count;
+    if (const Status narrowed = store.narrow(striping_); store.ownership().striping != striping_) require_ok(narrowed);
+  }
+
+  // Splits the shard. Both pageservers forget it, and continue with the new shard that copies its timelines.
+  void change_to_new_shard(Pageserver& server) {
+    if (!has_store_ || striping_.count == kShardCountMax || simulation_.bug_changes_index() || !is_owner(server) ||
+        !server.tenant->check_no_promotion())
+      return;
+    std::vector<TimelineId> ids;
+    for (const TenantStore::Member& member : server.tenant->members()) {
+      if (!member.store || !member.store->remote().upload()) return;
+      ids.push_back(member.id);
+    }
+    const ShardId source = std::exchange(shard_, {shard_.tenant, shard_.number + striping_.count, 1});
+    striping_.count *= 2;
+    for (Pageserver& each : servers_) {
+      stop_pageserver(each);
+      each.machine->lose_disk();
+    }
+    for (Branch& branch : branches_) branch.leases.clear();  // They are not copied.
+    take_over(server);
+    for (const TimelineId& id : ids) {
+      const auto index = server.tenant->copy_layers(source, id, {shard_.number, striping_},
+                                                    std::chrono::steady_clock::time_point::max());
+      if (!require_ok(index)) return;
+      const auto store = server.tenant->add(*index);
+      if (!require_ok(store) || !require_ok((*store)->remote().upload())) return;
+    }
+    sync_open_timelines(server);
+    ++outcome_.new_shards;
+  }
+
   void lease(Branch& branch, TimelineStore& store) {
     const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(simulation_.below(4000))};
     if (store.history().lease(lease)) branch.leases.push_back(lease);
@@ -277,8 +316,15 @@ class World {
   void check_nothing_is_due(const Opened& opened) {
     const std::shared_ptr<const TimelineIndex> index = opened.store->index();
     const Result<LiveBlocks> live = opened.reader->live_blocks(KeyRange::all(), index->compacted_lsn());
-    if (const auto job =
-            CompactionPicker().pick({*index, options_.limits, {}, {}, [&] { return live ? &*live : nullptr; }}))
+    if (const auto job = CompactionPicker().pick({*index,
+                                                  options_.limits,
+                                                  {},
+                                                  {},
+                                                  [&] { return live ? &*live : nullptr; },
+                                                  0,
+                                                  {},
+                                                  {},
+                                                  opened.store->ownership()}))
       report_violation(std::string("the picker has overlooked a job of kind ") + to_string(job->kind));
   }
 
@@ -371,6 +417,23 @@ class World {
     return result.has_value();
   }
 
+  bool is_expected(const Database& read, Database expected) const {
+    for (const auto& [key, relation] : read) {
+      std::vector<uint64_t>& pages = expected[key].pages;
+      for (uint32_t block = 0; block < std::min(pages.size(), relation.pages.size()); ++block)
+        if (relation.pages[block] == kForeign && striping_.owner_of(key.rel(), block) != shard_.number)
+          pages[block] = kForeign;
+    }
+    return read == expected;
+  }
+
+  void check_no_foreign_key(const TimelineStore& store, Lsn at) {
+    const Status scanned = store.reader().scan_latest(KeyRange::all(), at, [&](const Key& key, const Version&) {
+      return require_ok(check_owned(store.ownership(), key));
+    });
+    if (!scanned && scanned.error().code != ErrorCode::kLsnTooOld) require_ok(scanned);
+  }
+
   void check(Pageserver& server, const Branch& branch, bool thoroughly) {
     const std::string name = "timeline " + std::to_string(branch.id.bytes[0]) + " at " + server.name;
     const bool owns = is_owner(server), must_read = owns && branch.state == Branch::State::kExists;
@@ -390,9 +453,14 @@ class World {
       report_violation(name + " has an ancestor again");
     if (!ancestors_are_caught_up(server, branch)) return;
     const auto read_at = [&](const Record& record, bool must_be_retained) {
-      const Result<Database> read = opened->second.reader->read_all(record.lsn);
+      const Result<Database> read = opened->second.reader->read_all(record.lsn, [&] {
+        if (!schedule_.has_splits || step_ == schedule_.steps || !simulation_.one_in(1000)) return;
+        narrow(*opened->second.store);
+        for (uint64_t i = simulation_.below(8); i > 0; --i) (void)opened->second.store->compactor().run_job({});
+      });
+      if (read && thoroughly && schedule_.has_splits) check_no_foreign_key(*opened->second.store, record.lsn);
       outcome_.reads += read.has_value();
-      if (read && *read != record.after) report_violation(name + " is wrong at " + to_string(record.lsn));
+      if (read && !is_expected(*read, record.after)) report_violation(name + " is wrong at " + to_string(record.lsn));
       if (!read && must_read && (must_be_retained || read.error().code != ErrorCode::kLsnTooOld))
         report_violation(name + ": " + read.error().message);
     };
@@ -423,8 +491,11 @@ class World {
     ingest(opened, branch);
     require_ok(store.writer().freeze(opened.last_lsn, {}));
     require_ok(store.writer().flush_and_wait());
-    if (store.index()->is_archived()) require_ok(store.remote().unarchive());
     int jobs = 0;
+    while (store.stats().unfiltered_bytes > 0) {
+      if (!require_ok(store.compactor().run_job({})) || ++jobs > 500) return report_violation("foreign keys remain");
+    }
+    if (store.index()->is_archived()) require_ok(store.remote().unarchive());
     for (Result<bool> more = true; require_ok(more) && *more; more = store.compactor().run_job({})) {
       if (++jobs > 500) return report_violation("compaction does not terminate");
     }
@@ -472,7 +543,11 @@ class World {
     for (const Branch& branch : branches_) check(server, branch, true);
   }
 
+  static constexpr uint32_t kShardCountMax = 4;  // With more shards, too few of the toy database's pages would remain.
+
   const Schedule schedule_;
+  ShardId shard_ = TenantId();
+  pg::Striping striping_{1, 1};  // that of the last split
   Simulation simulation_;
   StoreOptions options_ = StoreOptions::defaults();
   bool has_store_ = true, may_have_promoted_ = false;

@@ -10,6 +10,10 @@
 //   WAL that was reported as safe to drop.
 // - Jobs terminate and keep the layout within its bounds. At the end, the object store alone has all data, undamaged,
 //   and has no unreferenced objects.
+//
+// In a schedule with splits, the pageservers hold one shard. Its ownership narrows between steps and during reads, or
+// they continue with a new shard that copies it. Only a block that was given up may be refused, and at the end no such
+// block is stored.
 
 #pragma once
 
@@ -26,6 +30,7 @@ struct Schedule {
   Bug bug = Bug::kNone;
   bool no_random_failures = false;   // if true, no operation fails at random
   uint64_t cut_before = UINT64_MAX;  // the power fails before this disk or object store operation
+  bool has_splits = false;
 };
 
 struct Outcome {
@@ -33,6 +38,7 @@ struct Outcome {
   uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0,
            reads = 0;
   uint64_t overtaken_jobs = 0;  // jobs during which another job changed the partitions
+  uint64_t narrowings = 0, new_shards = 0;
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 

@@ -15,6 +15,7 @@ namespace helium::layer::model {
 
 // Records and pages are numbers. A record with this value fails redo, and a page has this value after such a record.
 inline constexpr uint64_t kRefused = 0;
+inline constexpr uint64_t kForeign = 2;  // what a read gives for a page of another shard; all real pages are odd
 inline uint64_t redo(uint64_t page, uint64_t record) {
   return page == kRefused || record == kRefused ? kRefused : (page * 31 + record) | 1;
 }
@@ -49,6 +50,7 @@ struct Record {
   Status write_to(TimelineStore& store) const {
     std::vector<Put> puts;
     for (const Change& change : changes) {  // adjacent changes with equal bytes share one value
+      if (!owns_key(store.ownership(), change.key)) continue;
       const bool is_shared = !puts.empty() && as_text(puts.back().bytes) == as_text(change.bytes);
       puts.push_back(
           {change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
@@ -110,11 +112,12 @@ class ToyReader final : public Interpreter {
   ToyReader(const TimelineStore& store, Bug bug, std::function<bool()> is_ready)
       : store_(store), bug_(bug), is_ready_(std::move(is_ready)) {}
 
-  Result<Database> read_all(Lsn at) const {
+  // `during_read` runs in the middle of the read of each page.
+  Result<Database> read_all(Lsn at, const std::function<void()>& during_read = {}) const {
     HELIUM_ASSIGN(Database database, sizes(at));
     for (auto& [key, relation] : database) {
       for (uint32_t block = 0; block < relation.size.blocks; ++block) {
-        HELIUM_ASSIGN(relation.pages.emplace_back(), number(key.rel(), block, at));
+        HELIUM_ASSIGN(relation.pages.emplace_back(), owned_number(Key::rel_block(key.rel(), block), at, during_read));
       }
     }
     return database;
@@ -122,7 +125,8 @@ class ToyReader final : public Interpreter {
 
   bool is_ready() const override { return bug_ == Bug::kChildBeforeParent || is_ready_(); }
   Result<Bytes> page(const Key& key, Lsn at) const override {
-    HELIUM_ASSIGN(const uint64_t page, number(key.rel(), key.blkno(), at));
+    HELIUM_ASSIGN(const uint64_t page, owned_number(key, at, {}));
+    if (page == kForeign) return fail(ErrorCode::kUnavailable, "the block belongs to another shard");
     if (page == kRefused && bug_ != Bug::kRefusedBecomesPage) return fail(ErrorCode::kRedo, "refused");
     return padded(page | 1);
   }
@@ -161,6 +165,17 @@ class ToyReader final : public Interpreter {
                                              return true;
                                            }));
     return database;
+  }
+
+  Result<uint64_t> owned_number(const Key& key, Lsn at, const std::function<void()>& during_read) const {
+    const auto is_foreign = [&] {
+      return bug_ != Bug::kForeignBlockIsRead &&
+             !check_owned(bug_ == Bug::kOwnershipNotShared ? store_.index()->ownership : store_.ownership(), key);
+    };
+    if (is_foreign()) return kForeign;
+    if (during_read) during_read();
+    const Result<uint64_t> page = number(key.rel(), key.blkno(), at);
+    return bug_ != Bug::kNoCheckAfterRead && is_foreign() ? kForeign : page;
   }
 
   Result<uint64_t> number(const pg::RelTag& rel, uint32_t block, Lsn at) const {
