@@ -33,11 +33,31 @@ Result<Lsn> record_end_before(const Timeline& timeline, Lsn lsn) {
   return std::max(position ? position->lsn : Lsn(), first_verifiable_lsn(timeline));
 }
 
+Result<std::pair<Lsn, Lsn>> range_to_verify(const Timeline& timeline, const VerifyRequest& request) {
+  if (timeline.shard_id().number != 0) {
+    if (!request.from_lsn || !request.to_lsn || request.shard_count == 0)
+      return fail(ErrorCode::kInvalid, "a verification must be requested from shard 0");
+    if (request.shard_count != timeline.shard_count())
+      return fail(ErrorCode::kUnavailable, "the project is being split", "Try again later.");
+    return std::pair(*request.from_lsn, *request.to_lsn);
+  }
+  if (!timeline.has_inherited_data()) return fail(timeline.ancestor_lag_error());
+  const Lsn end = timeline.readable_lsn();
+  const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
+  if (to > end)
+    return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
+  HELIUM_ASSIGN(const Lsn from, record_end_before(timeline, request.from_lsn.value_or(first_verifiable_lsn(timeline))));
+  if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the LSN range from {} to {} is empty", from, to));
+  return std::pair(from, to);
+}
+
 }  // namespace
 
-Verification::Verification(std::shared_ptr<Timeline> timeline, std::vector<HostPort> sources, VerifyRequest request,
-                           Lsn from_lsn, Lsn to_lsn, std::shared_ptr<Metrics> metrics)
-    : timeline_(std::move(timeline)),
+Verification::Verification(std::weak_ptr<Tenant> tenant, std::shared_ptr<Timeline> timeline,
+                           std::vector<HostPort> sources, VerifyRequest request, Lsn from_lsn, Lsn to_lsn,
+                           std::shared_ptr<Metrics> metrics)
+    : tenant_(std::move(tenant)),
+      timeline_(std::move(timeline)),
       sources_(std::move(sources)),
       request_(request),
       from_lsn_(from_lsn),
@@ -76,9 +96,11 @@ bool Verification::is_running() const {
 
 void Verification::run() {
   log::info("verification started", {{"timeline", to_string(timeline_->id())}, {"from", from_lsn_}, {"to", to_lsn_}});
-  Status status;
-  if (request_.records) status = check_records();
-  if (status && request_.pages) status = check_pages();
+  Status status = check_all();
+  if (timeline_->store()->ownership() != ownership_)
+    status = fail(ErrorCode::kUnavailable, "the project was split during the verification", "Run it again.");
+  for (uint32_t number = 1; !status && ownership_.number == 0 && number < ownership_.striping.count; ++number)
+    (void)call_shard(number, {"DELETE", "", nullptr, kPollInterval});
   MutexLock lock(mutex_);
   using Phase = VerifyState::Phase;
   state_.phase = status                                        ? Phase::kDone
@@ -86,6 +108,15 @@ void Verification::run() {
                                                                : Phase::kFailed;
   if (!status) state_.error = status.error().full_text();
   log::info("verification ended", {{"timeline", to_string(timeline_->id())}, {"error", state_.error}});
+}
+
+Status Verification::check_all() {
+  const bool is_shard_zero = ownership_.number == 0;
+  HELIUM_TRY(is_shard_zero ? start_other_shards()
+                           : wait_for_shard_ingest(*timeline_, to_lsn_, [this] { return canceled(); }));
+  if (request_.records) HELIUM_TRY(check_records());
+  if (request_.pages) HELIUM_TRY(check_pages());
+  return is_shard_zero ? wait_for_other_shards() : Status();
 }
 
 Status Verification::check_records() {
@@ -150,7 +181,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
     }
     if (now - last_feedback > kPollInterval) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->store()->remote().remote_consistent_lsn())));
+      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->remote_consistent_lsn())));
     }
   }
   return {};
@@ -174,62 +205,59 @@ Status Verification::check_pages() {
     state_.done = state_.total = 0;
   }
   PageFindings findings;
-  PageCheck check(timeline_->reader(), to_lsn_, [this](uint64_t done, uint64_t total) {
+  const auto on_progress = [this](uint64_t done, uint64_t total) {
     MutexLock lock(mutex_);
     state_.done = done;
     state_.total = total;
     return !canceled();
-  });
-  const Status done = check.run(findings);
+  };
+  PageCheck::MapSource maps;
+  if (ownership_.number != 0) maps = std::bind_front(&Verification::fetch_map_page, this);
+  const Status done = PageCheck(timeline_->reader(), to_lsn_, on_progress, maps).run(findings);
   MutexLock lock(mutex_);
   state_.pages = std::move(findings);
   return done;
 }
 
-Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& request) {
-  HELIUM_ASSIGN(const TimelineEntry entry, tenants_.find_entry(id));
+Status Verifications::start(const Id& id, const VerifyRequest& request) {
+  HELIUM_ASSIGN(const std::shared_ptr<Tenant> tenant, tenants_.tenant(id.first));
+  HELIUM_ASSIGN(const TimelineEntry entry, tenants_.find_entry(id.first, id.second));
   if (!entry.timeline) return fail(ErrorCode::kInvalid, "the timeline is broken: " + entry.broken_reason);
-  if (!entry.timeline->has_inherited_data()) return fail(entry.timeline->ancestor_lag_error());
   const auto history_pin = entry.timeline->pin_history();
-  const Lsn end = entry.timeline->readable_lsn();
-  const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
-  if (to > end)
-    return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
-  HELIUM_ASSIGN(const Lsn from,
-                record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable_lsn(*entry.timeline))));
-  if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the LSN range from {} to {} is empty", from, to));
+  HELIUM_ASSIGN(const auto range, range_to_verify(*entry.timeline, request));
 
   std::shared_ptr<Verification> previous;  // Declared first, so that it is destroyed after the lock is released.
   MutexLock lock(mutex_);
   previous = verifications_[id];
-  if (previous && previous->is_running())
+  // On another shard, a running verification is left from a run that shard 0 has abandoned.
+  if (previous && previous->is_running() && id.first.number == 0)
     return fail(ErrorCode::kExists, "a verification of this timeline is already running",
                 "Wait until it ends, or cancel it with a DELETE request.");
-  verifications_[id] = std::make_shared<Verification>(entry.timeline, entry.wal_sources(request.safekeepers), request,
-                                                      from, to, metrics_);
+  verifications_[id] = std::make_shared<Verification>(tenant, entry.timeline, entry.wal_sources(request.safekeepers),
+                                                      request, range.first, range.second, metrics_);
   return {};
 }
 
-Result<std::shared_ptr<Verification>> Verifications::find(const TenantTimelineId& id) const {
+Result<std::shared_ptr<Verification>> Verifications::find(const Id& id) const {
   MutexLock lock(mutex_);
   const auto found = verifications_.find(id);
   if (found == verifications_.end()) return fail(ErrorCode::kNotFound, "no verification of this timeline was started");
   return found->second;
 }
 
-Result<VerifyState> Verifications::state(const TenantTimelineId& id) const {
+Result<VerifyState> Verifications::state(const Id& id) const {
   HELIUM_ASSIGN(const auto verification, find(id));
   return verification->state();
 }
 
-Status Verifications::cancel(const TenantTimelineId& id) {
+Status Verifications::cancel(const Id& id) {
   HELIUM_ASSIGN(const auto verification, find(id));
   verification->cancel();
   return {};
 }
 
 void Verifications::stop() {
-  std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications;
+  std::map<Id, std::shared_ptr<Verification>> verifications;
   {
     MutexLock lock(mutex_);
     verifications.swap(verifications_);

@@ -8,6 +8,9 @@
 //
 // A branch is verified from its branch point on. Earlier history belongs to its ancestor.
 //
+// Each shard checks its own blocks. Shard 0 starts the same verification on the others and waits for their reports, and
+// they fetch the visibility maps from it. A split that narrows a shard meanwhile fails the verification.
+//
 // Verifications runs at most one verification per timeline, each on its own thread, and keeps the latest report.
 // start() returns kExists if one is already running, or kNotFound, kLsnTooOld, kLsnInFuture or kInvalid. An error
 // during the run marks it as failed and keeps the findings so far. Thread safe.
@@ -37,6 +40,7 @@ struct VerifyRequest {
   bool records = true;
   bool pages = true;
   std::vector<HostPort> safekeepers;  // Safekeepers with the WAL, in addition to those known from the broker.
+  uint32_t shard_count = 0;           // Shard 0 sends it to the others, together with both LSNs.
 };
 
 struct VerifyState {
@@ -53,12 +57,17 @@ struct VerifyState {
   uint64_t size_differences = 0;
   std::vector<Oracle::Difference> first_size_differences;  // At most Oracle::kMaxReportedDifferences entries.
   PageFindings pages;                                      // Filled in when the pages phase ends.
+  std::vector<nlohmann::json> other_shards;  // The responses to GET …/verify of the shards that have ended.
 };
+
+// Waits until a shard has ingested the WAL that shard 0 has. Errors: kCanceled, and kUnavailable if it makes no
+// progress.
+Status wait_for_shard_ingest(Timeline& timeline, Lsn lsn, const std::function<bool()>& is_canceled);
 
 class Verification {
  public:
-  Verification(std::shared_ptr<Timeline> timeline, std::vector<HostPort> sources, VerifyRequest request, Lsn from_lsn,
-               Lsn to_lsn, std::shared_ptr<Metrics> metrics);
+  Verification(std::weak_ptr<Tenant> tenant, std::shared_ptr<Timeline> timeline, std::vector<HostPort> sources,
+               VerifyRequest request, Lsn from_lsn, Lsn to_lsn, std::shared_ptr<Metrics> metrics);
   ~Verification();  // Cancels the verification and waits for its thread.
 
   VerifyState state() const;
@@ -69,12 +78,19 @@ class Verification {
   // The verification also ends when its timeline is closed, for example for a rebuild.
   bool canceled() const { return canceled_ || timeline_->is_closed(); }
   void run();
+  Status check_all();
+  Result<nlohmann::json> call_shard(uint32_t number, ShardCall call) const;  // The path follows …/verify.
+  Status start_other_shards() const;
+  Status wait_for_other_shards();
+  Result<layer::SharedBytes> fetch_map_page(const pg::RelTag& map, uint32_t blkno) const;
   Status check_records();
   Status read_from(const HostPort& source, Lsn& at);
   Status check_sizes_of(const pg::DecodedRecord& record, Lsn before, Lsn end);
   Status check_pages();
 
+  const std::weak_ptr<Tenant> tenant_;
   const std::shared_ptr<Timeline> timeline_;
+  const pg::BlockOwnership ownership_ = timeline_->store()->ownership();
   const std::vector<HostPort> sources_;
   const VerifyRequest request_;
   const Lsn from_lsn_, to_lsn_;
@@ -89,21 +105,23 @@ class Verification {
 
 class Verifications {
  public:
+  using Id = std::pair<ShardId, TimelineId>;
+
   Verifications(Tenants& tenants, std::shared_ptr<Metrics> metrics) : tenants_(tenants), metrics_(std::move(metrics)) {}
 
-  Status start(const TenantTimelineId& id, const VerifyRequest& request);
+  Status start(const Id& id, const VerifyRequest& request);
   // Returns the state of the latest verification, or kNotFound if none was started.
-  Result<VerifyState> state(const TenantTimelineId& id) const;
-  Status cancel(const TenantTimelineId& id);
+  Result<VerifyState> state(const Id& id) const;
+  Status cancel(const Id& id);
   void stop();  // Cancels all verifications.
 
  private:
-  Result<std::shared_ptr<Verification>> find(const TenantTimelineId& id) const;
+  Result<std::shared_ptr<Verification>> find(const Id& id) const;
 
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
   mutable Mutex mutex_;
-  std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications_ GUARDED_BY(mutex_);
+  std::map<Id, std::shared_ptr<Verification>> verifications_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

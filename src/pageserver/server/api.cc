@@ -1,5 +1,6 @@
 #include "pageserver/server/api.h"
 
+#include "common/base/text/percent_encoding.h"
 #include "common/io/pg_distribution.h"
 #include "common/io/pg_platform.h"
 #include "pageserver/server/api_support.h"
@@ -208,14 +209,37 @@ json to_api_json(const std::map<std::string, Oracle::Count>& counts) {
           {"records", types}};
 }
 
+// Adds the counts and lists in another shard's report to `sum`. Texts keep their first value.
+void add_findings(json& sum, const json& report) {
+  if (sum.is_null()) {
+    sum = report;
+  } else if (sum.is_number() && report.is_number()) {
+    sum = sum.get<uint64_t>() + report.get<uint64_t>();
+  } else if (sum.is_array() && report.is_array()) {
+    sum.insert(sum.end(), report.begin(), report.end());
+  } else if (sum.is_object() && report.is_object()) {
+    for (const auto& [name, value] : report.items())  // All shards read the same WAL.
+      if (name != "records_read" && name != "wal_bytes_read") add_findings(sum[name], value);
+  }
+}
+
 Result<json> show_redo_check(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  HELIUM_ASSIGN(const auto timeline, tenants.find(id));
+  HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
   if (!timeline->oracle())
     return fail(ErrorCode::kInvalid, "this pageserver does not check redo during ingest",
                 "Start it with --check-redo, or check the stored WAL with 'helium verify'.");
+  if (const auto awaited = request.query.find("lsn"); awaited != request.query.end()) {
+    HELIUM_ASSIGN(const Lsn awaited_lsn, parse_lsn(awaited->second));
+    HELIUM_TRY(wait_for_shard_ingest(*timeline, awaited_lsn, [&] { return timeline->is_closed(); }));
+  }
+  const Lsn lsn = timeline->last_record_lsn();
   json response = to_api_json(timeline->oracle()->counts());
-  response["last_record_lsn"] = to_string(timeline->last_record_lsn());
+  response["last_record_lsn"] = to_string(lsn);
+  const ShardCall call{"GET", fmt::format("/timeline/{}/oracle?lsn={}", timeline->id().timeline, lsn), nullptr,
+                       std::chrono::hours(1)};
+  HELIUM_ASSIGN(const std::vector<json> reports, tenant->call_other_shards(timeline->shard_count(), call));
+  for (const json& report : reports) add_findings(response, report);
   return response;
 }
 
@@ -271,6 +295,9 @@ json to_api_json(const VerifyState& state) {
   }
   response["differences"] = differences;
   response["first_differences"] = first_differences;
+  for (const json& report : state.other_shards)
+    for (const char* name : {"records", "sizes", "pages", "differences", "first_differences"})
+      if (report.contains(name)) add_findings(response[name], report[name]);
   return response;
 }
 
@@ -285,6 +312,8 @@ Result<VerifyRequest> parse_verify_request(const http::Request& request) {
     } else if (name == "records" || name == "pages") {
       if (!value.is_boolean()) return fail(ErrorCode::kInvalid, name + " must be true or false");
       (name == "records" ? parsed.records : parsed.pages) = value.get<bool>();
+    } else if (name == "shard_count") {
+      HELIUM_ASSIGN(parsed.shard_count, wire::json_field<uint32_t>(body, "shard_count"));
     } else if (name == "safekeepers") {
       HELIUM_ASSIGN(parsed.safekeepers, parse_safekeepers(value));
     } else {
@@ -296,8 +325,29 @@ Result<VerifyRequest> parse_verify_request(const http::Request& request) {
   return parsed;
 }
 
+Result<json> show_map_page(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  wire::JsonReader in(body);
+  const pg::RelTag map{in.get<uint32_t>("spcnode"), in.get<uint32_t>("dbnode"), in.get<uint32_t>("relnode"),
+                       pg::Fork::kVm};
+  const uint32_t blkno = in.get<uint32_t>("block");
+  const Lsn lsn = in.parsed("lsn", parse_lsn);
+  HELIUM_TRY(in.status());
+  if (lsn > timeline->readable_lsn())
+    return fail(ErrorCode::kUnavailable, fmt::format("the WAL up to {} has not been ingested yet", lsn));
+  HELIUM_ASSIGN(const layer::SharedBytes page, PageCheck::maps_of(timeline->reader(), lsn)(map, blkno));
+  return json{{"page", percent_encode(as_text(page.view()))}};
+}
+
+Result<Verifications::Id> parse_verification_id(const http::Request& request) {
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(request.params.at("timeline_id")));
+  return std::pair(shard, timeline);
+}
+
 Result<json> start_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const Verifications::Id id, parse_verification_id(request));
   HELIUM_ASSIGN(const VerifyRequest parsed, parse_verify_request(request));
   HELIUM_TRY(verifications.start(id, parsed));
   HELIUM_ASSIGN(const VerifyState state, verifications.state(id));
@@ -305,13 +355,13 @@ Result<json> start_verification(Verifications& verifications, const http::Reques
 }
 
 Result<json> show_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const Verifications::Id id, parse_verification_id(request));
   HELIUM_ASSIGN(const VerifyState state, verifications.state(id));
   return to_api_json(state);
 }
 
 Result<json> cancel_verification(Verifications& verifications, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const Verifications::Id id, parse_verification_id(request));
   HELIUM_TRY(verifications.cancel(id));
   return json::object();
 }
@@ -348,8 +398,10 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
       "PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
       [&tenants](const http::Request& request) { return json_response(checkpoint(tenants, request)); },
       auth::Action::kCallShard);
-  server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/oracle",
-               [&tenants](const http::Request& request) { return json_response(show_redo_check(tenants, request)); });
+  server.route(
+      "GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/oracle",
+      [&tenants](const http::Request& request) { return json_response(show_redo_check(tenants, request)); },
+      auth::Action::kCallShard);
   server.route(
       "POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
       [&tenants](const http::Request& request) { return json_response(rebuild(tenants, request), 202); },
@@ -363,15 +415,28 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
   add_shard_routes(server, tenants);
   add_secondary_routes(server, tenants);
   constexpr const char* kVerifyPath = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
-  server.route("POST", kVerifyPath, [&verifications](const http::Request& request) {
-    return json_response(start_verification(verifications, request), 202);
-  });
-  server.route("GET", kVerifyPath, [&verifications](const http::Request& request) {
-    return json_response(show_verification(verifications, request));
-  });
-  server.route("DELETE", kVerifyPath, [&verifications](const http::Request& request) {
-    return json_response(cancel_verification(verifications, request), 202);
-  });
+  server.route(
+      "POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/verify/map_page",
+      [&tenants](const http::Request& request) { return json_response(show_map_page(tenants, request)); },
+      auth::Action::kCallShard);
+  server.route(
+      "POST", kVerifyPath,
+      [&verifications](const http::Request& request) {
+        return json_response(start_verification(verifications, request), 202);
+      },
+      auth::Action::kCallShard);
+  server.route(
+      "GET", kVerifyPath,
+      [&verifications](const http::Request& request) {
+        return json_response(show_verification(verifications, request));
+      },
+      auth::Action::kCallShard);
+  server.route(
+      "DELETE", kVerifyPath,
+      [&verifications](const http::Request& request) {
+        return json_response(cancel_verification(verifications, request), 202);
+      },
+      auth::Action::kCallShard);
 }
 
 }  // namespace helium::pageserver
