@@ -15,8 +15,9 @@ using layer::KeyRange;
 
 class ChangedBlocksSearch {
  public:
-  ChangedBlocksSearch(const TimelineState& a, const TimelineState& b, const ChangedBlocksOptions& options)
-      : a_(a), b_(b), options_(options) {}
+  ChangedBlocksSearch(const TimelineState& a, const TimelineState& b, const ChangedBlocksOptions& options,
+                      const ShardRequests& shards)
+      : a_(a), b_(b), options_(options), shards_(shards) {}
 
   Result<ChangedBlocks> run() && {
     uint64_t next_full_xid = 0;
@@ -40,7 +41,26 @@ class ChangedBlocksSearch {
       if (found.error().code != ErrorCode::kTimeout) return fail(found.error());
       return all_blocks(found.error().message);
     }
+    HELIUM_TRY(shards_.check_still_owned(a_));
     return std::move(result_);
+  }
+
+  Result<nlohmann::json> run_for_first_shard(Lsn floor_lsn) && {
+    result_.floor_lsn = floor_lsn;
+    for (const TimelineState& state : {a_, b_}) {
+      HELIUM_TRY(check_readable(state));
+      const Status scanned = scan_path(state);
+      if (!scanned && scanned.error().code == ErrorCode::kTimeout)
+        return nlohmann::json{{"limit", scanned.error().message}};
+      HELIUM_TRY(scanned);
+    }
+    HELIUM_TRY(shards_.check_still_owned(a_));
+    nlohmann::json files = nlohmann::json::array();
+    for (auto& [rel, file] : result_.files) {
+      file.blocks.normalize(max_gap_);
+      if (!file.blocks.ranges().empty()) files.push_back({rel.spcnode, rel.dbnode, rel.relnode, file.blocks.ranges()});
+    }
+    return nlohmann::json{{"files", std::move(files)}};
   }
 
  private:
@@ -71,11 +91,27 @@ class ChangedBlocksSearch {
         return {};
       }
     }
-    if (!has_bug(ChangedBlocksBug::kScansOnlyB)) HELIUM_TRY(scan_path(a_));
-    HELIUM_TRY(scan_path(b_));
+    const TimelineState& a = has_bug(ChangedBlocksBug::kScansOnlyB) ? b_ : a_;
+    std::vector<std::future<Result<nlohmann::json>>> responses;
+    for (uint32_t number = 1; number < shards_.striping.count; ++number)
+      responses.push_back(shards_.send(number, a, b_, {{"floor_lsn", result_.floor_lsn.bytes()}}));
+    for (const TimelineState& state : {a, b_}) HELIUM_TRY(scan_path(state));
+    for (auto& response : responses) HELIUM_TRY(add_blocks_of_shard(response.get()));
     for (const pg::RelTag& rel : resized_) HELIUM_TRY(compare_sizes(rel));
     for (auto& [rel, file] : result_.files) file.blocks.normalize(max_gap_);
     return {};
+  }
+
+  Status add_blocks_of_shard(const Result<nlohmann::json>& response) try {
+    if (!response) return fail(response.error());
+    if (response->contains("limit")) return fail(ErrorCode::kTimeout, response->at("limit").get<std::string>());
+    for (const nlohmann::json& file : response->at("files")) {
+      const pg::RelTag rel{file.at(0), file.at(1), file.at(2), pg::Fork::kMain};
+      for (const nlohmann::json& range : file.at(3)) HELIUM_TRY(add_blocks(rel, range.at(0), range.at(1)));
+    }
+    return {};
+  } catch (const nlohmann::json::exception& error) {
+    return fail(ErrorCode::kCorrupt, std::string("read the changed blocks of a shard: ") + error.what());
   }
 
   // Collects what changed between the floor and one state.
@@ -150,6 +186,7 @@ class ChangedBlocksSearch {
 
   const TimelineState a_, b_;
   const ChangedBlocksOptions& options_;
+  const ShardRequests& shards_;
   ChangedBlocks result_;
   std::set<pg::RelTag> resized_;                                   // also those that were created or dropped
   std::set<std::pair<uint32_t, uint32_t>> recreated_directories_;  // tablespace and database
@@ -161,7 +198,17 @@ class ChangedBlocksSearch {
 
 Result<ChangedBlocks> find_changed_blocks(const TimelineState& a, const TimelineState& b,
                                           const ChangedBlocksOptions& options) {
-  return ChangedBlocksSearch(a, b, options).run();
+  const ShardRequests shards{a.timeline->store()->ownership().striping, options.deadline, options.call_shard};
+  return ChangedBlocksSearch(a, b, options, shards).run();
+}
+
+Result<nlohmann::json> scan_blocks_of_shard(const TimelineState& a, const TimelineState& b,
+                                            const nlohmann::json& request) {
+  const ShardRequests shards = ShardRequests::of_received(request);
+  // All responses together should not be much larger than the result.
+  ChangedBlocksOptions options{.deadline = shards.deadline};
+  options.max_ranges = std::max(options.max_ranges / std::max(shards.striping.count / 2, 1u), 2 * options.max_files);
+  return ChangedBlocksSearch(a, b, options, shards).run_for_first_shard(Lsn(request.at("floor_lsn").get<uint64_t>()));
 }
 
 }  // namespace helium::pageserver

@@ -13,7 +13,7 @@
 
 #include "common/pg/rel.h"
 #include "pageserver/changes/block_set.h"
-#include "pageserver/changes/history_search.h"
+#include "pageserver/changes/shard_requests.h"
 
 namespace helium::pageserver {
 
@@ -33,6 +33,7 @@ struct ChangedBlocksOptions {
   size_t max_ranges = 500'000;                            // Above this, nearby ranges are joined.
   size_t max_files = 50'000;                              // Above this, all blocks count. At most max_ranges / 2.
   ChangedBlocksBug planted_bug = ChangedBlocksBug::kNone;
+  CallShard call_shard{};  // It must lead to scan_blocks_of_shard().
 };
 
 struct ChangedFile {
@@ -59,8 +60,12 @@ struct ChangedBlocks {
   std::map<pg::RelTag, ChangedFile> files;
 };
 
-// Errors: kLsnTooOld, kLsnInFuture or kUnavailable if a state cannot be read, and those of the layer store.
+// Runs on shard 0. Errors: kLsnTooOld, kLsnInFuture or kUnavailable if a state cannot be read, kUnavailable if a shard
+// does not respond or a split interferes, and those of the layer store.
 Result<ChangedBlocks> find_changed_blocks(const TimelineState& a, const TimelineState& b,
                                           const ChangedBlocksOptions& options = {});
+// Does the part of another shard. Throws nlohmann::json::exception for a malformed request.
+Result<nlohmann::json> scan_blocks_of_shard(const TimelineState& a, const TimelineState& b,
+                                            const nlohmann::json& request);
 
 }  // namespace helium::pageserver

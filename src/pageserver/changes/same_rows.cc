@@ -1,6 +1,7 @@
 #include "pageserver/changes/same_rows.h"
 
 #include <algorithm>
+#include <numeric>
 
 #include "pageserver/changes/transactions.h"
 
@@ -22,13 +23,15 @@ struct FollowedRow {
 
 class RowsOfState {
  public:
-  RowsOfState(const TuplesOfState& side, Lsn floor_lsn, Clock::time_point deadline)
-      : side_(side), floor_lsn_(floor_lsn), history_(side.state, floor_lsn, deadline) {
+  RowsOfState(const TuplesOfState& side, Lsn floor_lsn, const ShardRequests& shards)
+      : side_(side), floor_lsn_(floor_lsn), history_(side.state, floor_lsn, side.columns, shards) {
     for (const CopiedRows& merge : side.merges)
       if (merge.lsn > floor_lsn) merges_[merge.xid] = &merge;
     for (TimelineState each = side.state; each.timeline != nullptr; each = inherited_state(each))
       last_lsns_[to_string(each.timeline->id().timeline)] = each.lsn;
   }
+
+  TupleHistory& history() { return history_; }
 
   Result<std::optional<FollowedRow>> follow(size_t position) {
     FollowedRow row;
@@ -48,7 +51,7 @@ class RowsOfState {
 
   // Decides by a merge that has copied `own` to `other`, or has copied one row to both. A merge pairs rows by their
   // key.
-  Result<RowMatch> match_copy(const FollowedRow& own, const RowsOfState& other_side, const FollowedRow& other) const {
+  Result<RowMatch> match_copy(const FollowedRow& own, RowsOfState& other_side, const FollowedRow& other) {
     for (const RowVersion& copy : other.versions) {
       const RowVersion* const source = copy.merge == nullptr ? nullptr : version_in_source(own, *copy.merge);
       if (source == nullptr) continue;
@@ -73,14 +76,12 @@ class RowsOfState {
     return found == row.versions.end() ? nullptr : &*found;
   }
 
-  Result<bool> has_newest_key(const FollowedRow& row, const RowVersion& version) const {
+  Result<bool> has_newest_key(const FollowedRow& row, const RowVersion& version) {
     const RowVersion& newest = row.versions.front();
-    const auto columns = side_.columns.find(row.origin.rel.relnode);
-    if (&version == &newest || columns == side_.columns.end()) return &version == &newest;
-    HELIUM_ASSIGN(const Bytes old_page, history_.read_page(row.origin.rel, version.tid.block, version.lsn));
-    HELIUM_ASSIGN(const Bytes new_page, history_.read_page(row.origin.rel, newest.tid.block, newest.lsn));
-    const std::optional<Bytes> key = key_of_tuple(old_page, version.tid.offset, columns->second);
-    return key && key == key_of_tuple(new_page, newest.tid.offset, columns->second);
+    if (&version == &newest || !side_.columns.contains(row.origin.rel.relnode)) return &version == &newest;
+    HELIUM_ASSIGN(const TupleValues old_tuple, history_.read_tuple(row.origin.rel, version.tid, version.lsn));
+    HELIUM_ASSIGN(const TupleValues new_tuple, history_.read_tuple(row.origin.rel, newest.tid, newest.lsn));
+    return old_tuple.key && old_tuple.key == new_tuple.key;
   }
 
   const TuplesOfState& side_;
@@ -104,41 +105,66 @@ Result<RowMatch> match_row(RowsOfState& of_a, RowsOfState& of_b, size_t position
   return is_certain ? RowMatch::kDifferent : RowMatch::kUnknown;
 }
 
-// Appends to `matches`.
+// Works in rounds, so that one request to a shard has the next reads of all these rows.
+Status match_batch(RowsOfState& of_a, RowsOfState& of_b, std::vector<size_t> positions, Lsn fork_lsn,
+                   std::vector<RowMatch>& matches) {
+  const auto deferred_calls = [&] { return of_a.history().deferred_calls() + of_b.history().deferred_calls(); };
+  for (RowsOfState* side : {&of_a, &of_b}) side->history().begin_deferring();
+  while (!positions.empty()) {
+    for (const size_t position : std::exchange(positions, {})) {
+      const uint64_t before = deferred_calls();
+      const Result<RowMatch> match = match_row(of_a, of_b, position, fork_lsn);
+      if (match)
+        matches[position] = *match;
+      else if (deferred_calls() != before)
+        positions.push_back(position);
+      else
+        return fail(match.error());
+    }
+    for (RowsOfState* side : {&of_a, &of_b}) HELIUM_TRY(side->history().fetch_deferred());
+  }
+  return {};
+}
+
+// Sets the elements of `matches` that it can decide.
 Status match_each_row(const TuplesOfState& a, const TuplesOfState& b, const TimelineState& fork,
-                      Clock::time_point deadline, std::vector<RowMatch>& matches) {
+                      const ShardRequests& shards, std::vector<RowMatch>& matches) {
   HELIUM_ASSIGN(const PositionVersion position, last_position(fork));
   for (const TimelineState& state : {a.state, b.state}) {
     HELIUM_ASSIGN(const PositionVersion last, last_position(state));
     if (last.value.next_full_xid >= position.value.next_full_xid + kMaxXidsAfterFork) return {};
   }
   // A transaction that was open at the fork may have updated a row before it.
-  HELIUM_ASSIGN(const LateTransactions late, find_late_transactions(a.state, b.state, position, deadline));
+  HELIUM_ASSIGN(const LateTransactions late, find_late_transactions(a.state, b.state, position, shards.deadline));
   std::optional<Lsn> floor_lsn;
   if (late.count > 0) {
     HELIUM_ASSIGN(floor_lsn, last_lsn_before(fork, late.oldest_full_xid));
   }
-  RowsOfState of_a(a, floor_lsn.value_or(fork.lsn), deadline), of_b(b, floor_lsn.value_or(fork.lsn), deadline);
-  for (size_t i = 0; i < a.tuples.size(); ++i) {
-    HELIUM_ASSIGN(const RowMatch match, match_row(of_a, of_b, i, fork.lsn));
-    matches.push_back(match);
+  RowsOfState of_a(a, floor_lsn.value_or(fork.lsn), shards), of_b(b, floor_lsn.value_or(fork.lsn), shards);
+  constexpr size_t kRowsPerBatch = 1000;
+  for (size_t first = 0; first < matches.size(); first += kRowsPerBatch) {
+    std::vector<size_t> positions(std::min(kRowsPerBatch, matches.size() - first));
+    std::iota(positions.begin(), positions.end(), first);
+    HELIUM_TRY(match_batch(of_a, of_b, std::move(positions), fork.lsn, matches));
   }
   return {};
 }
 
 }  // namespace
 
-Result<std::vector<RowMatch>> match_rows(const TuplesOfState& a, const TuplesOfState& b, Clock::time_point deadline) {
+Result<std::vector<RowMatch>> match_rows(const TuplesOfState& a, const TuplesOfState& b, Clock::time_point deadline,
+                                         const CallShard& call_shard) {
   if (a.tuples.size() != b.tuples.size())
     return fail(ErrorCode::kInvalid, "the two states must have equally many tuples");
   for (const TimelineState& state : {a.state, b.state}) HELIUM_TRY(check_readable(state));
-  std::vector<RowMatch> matches;
+  std::vector<RowMatch> matches(a.tuples.size(), RowMatch::kUnknown);
   if (const std::optional<TimelineState> fork = find_fork(a.state, b.state)) {
-    const Status matched = match_each_row(a, b, *fork, deadline, matches);
+    const ShardRequests shards{a.state.timeline->store()->ownership().striping, deadline, call_shard};
+    const Status matched = match_each_row(a, b, *fork, shards, matches);
+    HELIUM_TRY(shards.check_still_owned(a.state));
     if (!matched && matched.error().code != ErrorCode::kTimeout && matched.error().code != ErrorCode::kLsnTooOld)
       return fail(matched.error());
   }
-  matches.resize(a.tuples.size(), RowMatch::kUnknown);
   return matches;
 }
 

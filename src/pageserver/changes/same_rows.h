@@ -25,13 +25,11 @@ struct CopiedRows {
 };
 HELIUM_REQUIRED_FIELDS(CopiedRows, xid, lsn, source_timeline_id, source_lsn, replaces_rows)
 
-HELIUM_REQUIRED_FIELDS(StoredColumn, length, alignment, is_key)
-
 struct TuplesOfState {
   TimelineState state;
   std::vector<CopiedRows> merges;  // all that the state contains
   std::vector<StoredTuple> tuples;
-  std::map<uint32_t, std::vector<StoredColumn>> columns{};  // by the number of a tuple's file
+  ColumnsByFile columns{};
 };
 
 enum class RowMatch : char {
@@ -43,6 +41,8 @@ enum class RowMatch : char {
 
 // Compares the tuples of `a` with those of `b` at the same positions, which must have the same key. It is fastest if
 // they are ordered by their TIDs. Errors: kInvalid if their numbers differ, and those of find_changed_blocks().
-Result<std::vector<RowMatch>> match_rows(const TuplesOfState& a, const TuplesOfState& b, Clock::time_point deadline);
+// It runs on shard 0, and `call_shard` must lead to read_tuples_of_shard().
+Result<std::vector<RowMatch>> match_rows(const TuplesOfState& a, const TuplesOfState& b, Clock::time_point deadline,
+                                         const CallShard& call_shard);
 
 }  // namespace helium::pageserver

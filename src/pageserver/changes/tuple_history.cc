@@ -2,38 +2,59 @@
 
 #include <algorithm>
 
+#include "common/auth/base64.h"
+
 namespace helium::pageserver {
 namespace {
 
-constexpr size_t kTupleHistoryBytesMax = 64 << 20;
+// Each round follows the unfinished rows from their start again.
+constexpr int kDeferredRoundsMax = 64;
+// A shard leaves out the remaining reads of a request when its response has this many creations.
+constexpr size_t kCreationsPerResponse = 50'000;
+constexpr size_t kCachedEntryBytes = 256;
 
-Lsn just_before(Lsn lsn) { return Lsn(lsn.bytes() - 1); }
-
-Result<Bytes> read_page_or_empty(const Timeline& timeline, const layer::Key& key, Lsn at) {
-  HELIUM_ASSIGN(const auto size, timeline.reader().rel_size(key.rel(), at));
-  if (!size || key.blkno() >= size->nblocks) return Bytes();
-  HELIUM_ASSIGN(const layer::SharedBytes page, timeline.reader().get_rel_page(key.rel(), *size, key.blkno(), at));
-  return page.to_bytes();
+nlohmann::json history_to_json(const BlockHistory& block) {
+  nlohmann::json creations = nlohmann::json::array(), expired = nlohmann::json::array();
+  for (const auto& [tuple, lsn, has_expired] : block.creations) {
+    creations.push_back({tuple.offset, tuple.xmin, tuple.has_key_lock, lsn.bytes(), has_expired});
+    if (tuple.predecessor) creations.back().push_back({tuple.predecessor->block, tuple.predecessor->offset});
+  }
+  for (const auto& [after, before] : block.expired) expired.push_back({after.bytes(), before.bytes()});
+  return {block.last_lsn.bytes(), block.hidden_lsn.bytes(), std::move(creations), std::move(expired)};
 }
 
-Result<std::vector<NewTuple>> compare_page_versions(const Timeline& timeline, const layer::Key& key, Lsn from, Lsn to) {
-  HELIUM_ASSIGN(const Bytes before, read_page_or_empty(timeline, key, from));
-  HELIUM_ASSIGN(const Bytes after, read_page_or_empty(timeline, key, to));
-  return find_new_tuples(before, after, key.blkno());
+Lsn lsn_from_number(const nlohmann::json& in) { return Lsn(in.get<uint64_t>()); }
+
+BlockHistory history_from_json(const nlohmann::json& in) {
+  BlockHistory block{lsn_from_number(in.at(0)), lsn_from_number(in.at(1))};
+  for (const nlohmann::json& each : in.at(2)) {
+    NewTuple tuple{.offset = each.at(0), .xmin = each.at(1), .has_key_lock = each.at(2)};
+    if (each.size() > 5) tuple.predecessor = Tid{each[5].at(0), each[5].at(1)};
+    block.creations.push_back({tuple, lsn_from_number(each.at(3)), each.at(4)});
+  }
+  for (const nlohmann::json& each : in.at(3))
+    block.expired.emplace_back(lsn_from_number(each.at(0)), lsn_from_number(each.at(1)));
+  return block;
 }
 
-Result<std::vector<NewTuple>> new_tuples_of(const Timeline& timeline, const layer::Key& key, layer::Version version) {
-  if (version.kind == layer::ValueKind::kImage && version.lsn <= timeline.disk_consistent_lsn()) {
-    // An image layer hides the page's last record, except from a read at that record's own LSN.
-    HELIUM_ASSIGN(const auto hidden, timeline.store()->reader().get_latest(key, version.lsn));
-    if (hidden && hidden->lsn == version.lsn) version = *hidden;
+Result<nlohmann::json> perform_requested_reads(BlockHistoryReader& reader, const nlohmann::json& reads) {
+  nlohmann::json results = nlohmann::json::array();
+  size_t creations = 0;
+  for (const nlohmann::json& read : reads) {
+    const pg::RelTag rel{read.at(0), read.at(1), read.at(2), pg::Fork::kMain};
+    const Tid tid{read.at(3), read.at(4)};
+    if (const Lsn at = lsn_from_number(read.at(5)); tid.offset == 0) {
+      HELIUM_ASSIGN(const BlockHistory block, reader.read_block(rel, tid.block, at));
+      results.push_back(history_to_json(block));
+      if ((creations += block.creations.size()) >= kCreationsPerResponse) break;
+    } else {
+      HELIUM_ASSIGN(const TupleValues tuple, reader.read_tuple(rel, tid, at));
+      nlohmann::json& result = results.emplace_back(nlohmann::json::object());
+      if (tuple.xmin) result["xmin"] = *tuple.xmin;
+      if (tuple.key) result["key"] = auth::to_base64(*tuple.key);
+    }
   }
-  if (version.kind != layer::ValueKind::kRecord) {
-    HELIUM_ASSIGN(const Bytes before, read_page_or_empty(timeline, key, just_before(version.lsn)));
-    return find_new_tuples(before, version.bytes, key.blkno());
-  }
-  HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(version.bytes, timeline.pg_version()));
-  return find_new_tuples(record, key.blkno());
+  return results;
 }
 
 }  // namespace
@@ -42,9 +63,14 @@ Result<std::optional<RowOrigin>> TupleHistory::follow(const StoredTuple& tuple,
                                                       const std::function<void(Tid, const TupleCreation&)>& visit) {
   Tid tid = tuple.tid;
   for (Lsn before = Lsn::max();;) {
-    if (Clock::now() > deadline_) return fail(ErrorCode::kTimeout, "following the rows took too long");
-    const layer::Key key = layer::Key::rel_block(tuple.rel, tid.block);
-    HELIUM_ASSIGN(Block* const block, load_block(key, std::min(just_before(before), state_.lsn)));
+    if (Clock::now() > shards_.deadline) return fail(ErrorCode::kTimeout, "following the rows took too long");
+    const Lsn at = std::min(just_before(before), state_.lsn);
+    HELIUM_ASSIGN(const BlockHistory* const block, load_block(tuple.rel, tid.block, at));
+    // The successor's block may have more history than this one, because the shards do not collect garbage at once.
+    if (std::ranges::any_of(block->expired, [at](const auto& each) { return each.first < at && at < each.second; })) {
+      visit(tid, {{tid.offset}, at, true});
+      return RowOrigin{tuple.rel, tid, at};
+    }
     const auto of_tid = std::ranges::equal_range(block->creations, tid.offset, {},
                                                  [](const TupleCreation& each) { return each.tuple.offset; });
     // The caller may have read the tuple a little before the state, and another one may have taken its place since.
@@ -53,10 +79,10 @@ Result<std::optional<RowOrigin>> TupleHistory::follow(const StoredTuple& tuple,
         is_first ? std::ranges::find_if(of_tid, [&](const auto& each) { return each.tuple.xmin == tuple.xmin; })
                  : std::ranges::partition_point(of_tid, [&](const auto& each) { return each.lsn >= before; });
     if (created == of_tid.end()) {
-      if (is_first && block->page.empty()) {
-        HELIUM_ASSIGN(block->page, read_page_or_empty(*state_.timeline, key, state_.lsn));
+      if (is_first) {
+        HELIUM_ASSIGN(const TupleValues stored, read_tuple(tuple.rel, tid, state_.lsn));
+        if (stored.xmin != tuple.xmin) return std::nullopt;
       }
-      if (is_first && xmin_of_tuple(block->page, tid.offset) != tuple.xmin) return std::nullopt;
       return RowOrigin{tuple.rel, tid, Lsn()};
     }
     visit(tid, *created);
@@ -66,73 +92,110 @@ Result<std::optional<RowOrigin>> TupleHistory::follow(const StoredTuple& tuple,
   }
 }
 
-Result<Bytes> TupleHistory::read_page(const pg::RelTag& rel, uint32_t block, Lsn at) const {
-  return read_page_or_empty(*state_.timeline, layer::Key::rel_block(rel, block), at);
+Result<TupleValues> TupleHistory::read_tuple(const pg::RelTag& rel, Tid tid, Lsn at) {
+  if (tid.offset == 0) return TupleValues();
+  if (shards_.striping.owner_of(rel, tid.block) == 0) return own_blocks_.read_tuple(rel, tid, at);
+  const Read read{rel, tid, at};
+  if (!fetched_tuples_.contains(read)) HELIUM_TRY(fetch_or_defer(read));
+  return fetched_tuples_.at(read);
 }
 
-// Returns at least the creations of the tuples that the block has at `at`. The result is valid until the next call.
-Result<TupleHistory::Block*> TupleHistory::load_block(const layer::Key& key, Lsn at) {
-  const auto covers = [&](const Block& block) {
-    return at == block.last_lsn || (at > block.hidden_lsn && at < block.last_lsn);
-  };
-  if (const auto found = blocks_.find(key); found != blocks_.end() && covers(found->second)) return &found->second;
-  if (cached_bytes_ > kTupleHistoryBytesMax) {
-    blocks_.clear();
-    cached_bytes_ = 0;
+// The result is valid until the next call.
+Result<const BlockHistory*> TupleHistory::load_block(const pg::RelTag& rel, uint32_t blkno, Lsn at) {
+  const layer::Key key = layer::Key::rel_block(rel, blkno);
+  if (const auto found = blocks_.find(key); found != blocks_.end() && found->second.covers(at)) return &found->second;
+  if (forget_if_above(kTupleHistoryBytesMax)) rounds_left_ = 0;
+  if (shards_.striping.owner_of(rel, blkno) == 0) {
+    HELIUM_ASSIGN(BlockHistory block, own_blocks_.read_block(rel, blkno, at));
+    remember(key, std::move(block));
+  } else {
+    HELIUM_TRY(fetch_or_defer({rel, {blkno, 0}, at}));
   }
-  Block block;
-  for (const Lsn last_lsn : {state_.lsn, at}) {
-    block = {.last_lsn = last_lsn};
-    for (TimelineState each{state_.timeline, last_lsn};
-         each.timeline != nullptr && each.lsn > std::max(floor_lsn_, block.hidden_lsn); each = inherited_state(each))
-      HELIUM_TRY(read_timeline(key, each, block));
-    if (covers(block)) break;
-  }
-  std::ranges::stable_sort(block.creations, {}, [](const TupleCreation& each) { return each.tuple.offset; });
-  cached_bytes_ += pg::kBlockSize + block.creations.size() * sizeof(TupleCreation);
-  return &(blocks_[key] = std::move(block));
+  return &blocks_.at(key);
 }
 
-// Appends what the timeline itself has written up to `last`, newest first.
-Status TupleHistory::read_timeline(const layer::Key& key, const TimelineState& last, Block& block) const {
-  Creations& creations = block.creations;
-  const Timeline& timeline = *last.timeline;
-  const Lsn start = timeline.ancestor() ? std::max(floor_lsn_, timeline.start_lsn()) : floor_lsn_;
-  if (start >= last.lsn) return {};
-  const auto first_retained = [&] { return std::clamp(timeline.oldest_lsn(), start, last.lsn); };
-  const auto read_from = [&](Lsn retained) -> Status {
-    HELIUM_TRY(read_versions(key, timeline, retained, last.lsn, block));
-    if (retained == start || block.hidden_lsn >= retained) return {};
-    HELIUM_ASSIGN(const std::vector<NewTuple> tuples, compare_page_versions(timeline, key, start, retained));
-    for (const NewTuple& tuple : tuples) creations.push_back({{tuple.offset, tuple.xmin}, retained, true});
-    return {};
-  };
-  // If the GC cutoff advances meanwhile, some of the versions may already be gone.
-  for (const size_t known = creations.size();; creations.resize(known)) {
-    const Lsn retained = first_retained();
-    if (Status read = read_from(retained); first_retained() == retained) return read;
-  }
+void TupleHistory::remember(const layer::Key& key, BlockHistory block) {
+  cached_bytes_ += kCachedEntryBytes + block.creations.capacity() * sizeof(TupleCreation);
+  blocks_[key] = std::move(block);
 }
 
-Status TupleHistory::read_versions(const layer::Key& key, const Timeline& timeline, Lsn after, Lsn at,
-                                   Block& block) const {
-  Creations& creations = block.creations;
-  while (at > after) {
-    if (Clock::now() > deadline_ || creations.size() * sizeof(TupleCreation) > kTupleHistoryBytesMax)
-      return fail(ErrorCode::kTimeout, "a block has too many changes to follow its rows");
-    HELIUM_ASSIGN(const std::vector<layer::Version> versions, timeline.store()->reader().get_versions(key, at));
-    if (versions.empty()) {
-      block.hidden_lsn = at;
-      return {};
+bool TupleHistory::forget_if_above(size_t bytes) {
+  if (cached_bytes_ <= bytes) return false;
+  blocks_.clear();
+  fetched_tuples_.clear();
+  cached_bytes_ = 0;
+  return true;
+}
+
+// --- Other shards ---
+
+void TupleHistory::begin_deferring() {
+  forget_if_above(kTupleHistoryBytesMax / 4 * 3);
+  rounds_left_ = kDeferredRoundsMax;
+}
+
+Status TupleHistory::fetch_or_defer(const Read& read) {
+  if (rounds_left_ <= 0) return fetch({read});
+  // One history nearly always serves all LSNs of its block.
+  const auto other = deferred_.lower_bound({read.rel, read.tid, Lsn()});
+  if (read.tid.offset != 0 || other == deferred_.end() || other->rel != read.rel || other->tid != read.tid)
+    deferred_.insert(read);
+  ++deferred_calls_;
+  return fail(ErrorCode::kUnavailable, "the read was deferred");
+}
+
+Status TupleHistory::fetch_deferred() {
+  if (deferred_.empty()) return {};
+  --rounds_left_;
+  return fetch(std::exchange(deferred_, {}));
+}
+
+// Caches the result of at least the first read of each shard.
+Status TupleHistory::fetch(const std::set<Read>& reads) try {
+  std::map<uint32_t, std::vector<Read>> by_shard;
+  for (const Read& read : reads) by_shard[shards_.striping.owner_of(read.rel, read.tid.block)].push_back(read);
+  std::map<uint32_t, std::future<Result<nlohmann::json>>> responses;
+  for (const auto& [number, own] : by_shard) {
+    nlohmann::json request{{"floor_lsn", floor_lsn_.bytes()}};
+    ColumnsByFile columns;
+    for (const auto& [rel, tid, at] : own) {
+      request["reads"].push_back({rel.spcnode, rel.dbnode, rel.relnode, tid.block, tid.offset, at.bytes()});
+      if (const auto found = columns_.find(rel.relnode); found != columns_.end()) columns.insert(*found);
     }
-    for (const layer::Version& version : versions) {
-      if (version.lsn <= after) return {};
-      HELIUM_ASSIGN(const std::vector<NewTuple> tuples, new_tuples_of(timeline, key, version));
-      for (const NewTuple& tuple : tuples) creations.push_back({tuple, version.lsn});
+    request["columns"] = columns;
+    responses[number] = shards_.send(number, state_, state_, std::move(request));
+  }
+  for (const auto& [number, own] : by_shard) {
+    HELIUM_ASSIGN(const nlohmann::json response, responses[number].get());
+    if (response.contains("limit")) return fail(ErrorCode::kTimeout, response["limit"].get<std::string>());
+    const nlohmann::json& results = response.at("results");
+    for (size_t i = 0; i < std::clamp<size_t>(results.size(), 1, own.size()); ++i) {
+      const nlohmann::json& result = results.at(i);
+      if (own[i].tid.offset == 0) {
+        remember(layer::Key::rel_block(own[i].rel, own[i].tid.block), history_from_json(result));
+        continue;
+      }
+      TupleValues& tuple = fetched_tuples_[own[i]];
+      if (result.contains("xmin")) tuple.xmin = result["xmin"].get<uint32_t>();
+      if (result.contains("key")) tuple.key = auth::from_base64(result["key"].get<std::string>());
+      cached_bytes_ += kCachedEntryBytes + (tuple.key ? tuple.key->size() : 0);
     }
-    at = just_before(versions.back().lsn);
   }
   return {};
+} catch (const nlohmann::json::exception& error) {
+  return fail(ErrorCode::kCorrupt, std::string("read the tuples of a shard: ") + error.what());
+}
+
+Result<nlohmann::json> read_tuples_of_shard(const TimelineState& state, const nlohmann::json& request) {
+  HELIUM_TRY(check_readable(state));
+  const ShardRequests shards = ShardRequests::of_received(request);
+  const auto columns = request.at("columns").get<ColumnsByFile>();
+  BlockHistoryReader reader(state, lsn_from_number(request.at("floor_lsn")), columns, shards.deadline);
+  Result<nlohmann::json> results = perform_requested_reads(reader, request.at("reads"));
+  HELIUM_TRY(shards.check_still_owned(state));
+  if (results) return nlohmann::json{{"results", std::move(*results)}};
+  if (results.error().code != ErrorCode::kTimeout && results.error().code != ErrorCode::kLsnTooOld) return results;
+  return nlohmann::json{{"limit", results.error().message}};
 }
 
 }  // namespace helium::pageserver

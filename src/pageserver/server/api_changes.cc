@@ -4,11 +4,13 @@
 #include <charconv>
 #include <cstdlib>
 #include <sstream>
+#include <thread>
 
 #include "pageserver/changes/changed_blocks.h"
 #include "pageserver/changes/transactions.h"
 #include "pageserver/server/api_support.h"
 #include "common/base/failpoint.h"
+#include "common/pg/wal/wal_position.h"
 #include "pageserver/changes/same_rows.h"
 #include "pageserver/read/source_times.h"
 
@@ -21,6 +23,7 @@ constexpr auto kSearchTimeout = std::chrono::seconds(20);
 // While this many searches run, another one gets the shorter time, so that other requests still find a thread.
 constexpr int kLongSearchesMax = 2;
 constexpr auto kBusySearchTimeout = std::chrono::seconds(1);
+constexpr auto kShardWalTimeout = std::chrono::seconds(30);
 
 struct RunningSearch {
   RunningSearch() = default;
@@ -52,7 +55,7 @@ struct RequestedState {
   Lsn lsn;
 };
 
-Result<RequestedState> parse_requested_state(Tenants& tenants, const TenantId& tenant, const json& body,
+Result<RequestedState> parse_requested_state(Tenants& tenants, const ShardId& shard, const json& body,
                                              const char* name) {
   if (!body.contains(name) || !body.at(name).is_object()) {
     return fail(ErrorCode::kInvalid,
@@ -63,8 +66,50 @@ Result<RequestedState> parse_requested_state(Tenants& tenants, const TenantId& t
   HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(id_text));
   RequestedState state;
   HELIUM_ASSIGN(state.lsn, parse_lsn(lsn_text));
-  HELIUM_ASSIGN(state.timeline, tenants.find({tenant, id}));
+  HELIUM_ASSIGN(state.timeline, tenants.find(shard, id));
   return state;
+}
+
+CallShard shard_caller(Tenants& tenants, const TenantId& id, const char* path) {
+  return [&tenants, id, path](uint32_t number, const json& body) -> Result<json> {
+    HELIUM_ASSIGN(const auto tenant, tenants.tenant(id));
+    return tenant->call_shard(number, {"POST", path, body, kShardWalTimeout + 2 * kSearchTimeout});
+  };
+}
+
+// Repeats a comparison for a few seconds while a shard is unavailable. That happens briefly at the end of a split,
+// during a move, and until the shard has a new branch.
+template <typename Compare>
+auto compare_with_retries(const Timeline& timeline, Compare compare) {
+  for (std::optional<Clock::time_point> failed_at;; std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
+    const RunningSearch search;
+    auto result = compare(search.deadline);
+    if (result || result.error().code != ErrorCode::kUnavailable || timeline.shard_count() == 1) return result;
+    if (!failed_at) failed_at = Clock::now();
+    if (Clock::now() - *failed_at > std::chrono::seconds(5)) return result;
+  }
+}
+
+// Serves a request of shard 0, once this shard has ingested both states.
+using ShardPart = Result<json> (*)(const TimelineState& a, const TimelineState& b, const json& request);
+Result<json> serve_shard_part(Tenants& tenants, const http::Request& request, ShardPart part) try {
+  HELIUM_ASSIGN(const ShardId shard, parse_path_shard(request));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const RequestedState a, parse_requested_state(tenants, shard, body, "a"));
+  HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, shard, body, "b"));
+  const Clock::time_point deadline = Clock::now() + kShardWalTimeout;
+  for (const RequestedState& state : {a, b}) {
+    const auto waited = std::make_shared<std::promise<Status>>();
+    std::future<Status> readable = waited->get_future();
+    state.timeline->when_readable(pg::as_record_end(state.lsn), deadline,
+                                  [waited](Status status) { waited->set_value(std::move(status)); });
+    if (readable.wait_until(deadline) != std::future_status::ready || !readable.get())
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("the WAL up to {} has not been ingested yet", to_string(state.lsn)));
+  }
+  return part({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, body);
+} catch (const json::exception& error) {
+  return fail(ErrorCode::kInvalid, error.what());
 }
 
 json changed_blocks_json(const ChangedBlocks& changes) {
@@ -105,10 +150,12 @@ Result<json> show_changed_blocks(Tenants& tenants, const http::Request& request)
   HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, tenant, body, "b"));
   ChangedBlocksOptions options;
   HELIUM_ASSIGN(options.planted_bug, parse_planted_bug(body));
-  const RunningSearch search;
-  options.deadline = search.deadline;
-  HELIUM_ASSIGN(const ChangedBlocks changes,
-                find_changed_blocks({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, options));
+  options.call_shard = shard_caller(tenants, tenant, "/changed_blocks/part");
+  const auto compare = [&](Clock::time_point deadline) {
+    options.deadline = deadline;
+    return find_changed_blocks({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, options);
+  };
+  HELIUM_ASSIGN(const ChangedBlocks changes, compare_with_retries(*a.timeline, compare));
   return changed_blocks_json(changes);
 }
 
@@ -133,8 +180,10 @@ Result<json> show_same_rows(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, tenant, body, "b"));
   HELIUM_ASSIGN(const TuplesOfState in_a, parse_tuples(a, body.at("a")));
   HELIUM_ASSIGN(const TuplesOfState in_b, parse_tuples(b, body.at("b")));
-  const RunningSearch search;
-  HELIUM_ASSIGN(const std::vector<RowMatch> matches, match_rows(in_a, in_b, search.deadline));
+  const auto compare = [&](Clock::time_point deadline) {
+    return match_rows(in_a, in_b, deadline, shard_caller(tenants, tenant, "/same_rows/part"));
+  };
+  HELIUM_ASSIGN(const std::vector<RowMatch> matches, compare_with_retries(*a.timeline, compare));
   std::string letters;
   for (const RowMatch match : matches) letters += static_cast<char>(match);
   return json{{"matches", letters}};
@@ -183,6 +232,18 @@ void add_change_routes(http::Server& server, Tenants& tenants) {
   });
   server.route("POST", "/v1/tenant/:tenant_id/same_rows",
                [&tenants](const http::Request& request) { return json_response(show_same_rows(tenants, request)); });
+  const auto add_part = [&](const char* pattern, ShardPart part) {
+    server.route(
+        "POST", pattern,
+        [&tenants, part](const http::Request& request) {
+          return json_response(serve_shard_part(tenants, request, part));
+        },
+        auth::Action::kCallShard);
+  };
+  add_part("/v1/tenant/:tenant_id/changed_blocks/part", scan_blocks_of_shard);
+  add_part("/v1/tenant/:tenant_id/same_rows/part", [](const TimelineState& a, const TimelineState&, const json& body) {
+    return read_tuples_of_shard(a, body);
+  });
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/transaction/:xid",
                [&tenants](const http::Request& request) { return json_response(show_transaction(tenants, request)); });
 }
