@@ -20,7 +20,6 @@
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
 #include "pageserver/layer/compaction/background.h"
-#include "pageserver/layer/remote/fsck.h"
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/files/version_cache.h"
@@ -70,27 +69,6 @@ struct Arguments {
 int print_error(const Error& error) {
   std::fprintf(stderr, "pageserver: %s\n", error.full_text().c_str());
   return 1;
-}
-
-// Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
-Result<int> run_fsck(const Arguments& arguments) {
-  HELIUM_ASSIGN(const ShardId tenant, parse_shard_id(arguments.fsck_tenant));
-  HELIUM_ASSIGN(const auto store, open_read_only_store(arguments.object_store));
-  auto last_printed = Clock::now();
-  const auto progress = [&](const layer::FsckReport& partial_report) {
-    if (Clock::now() - last_printed < std::chrono::seconds(1)) return;
-    last_printed = Clock::now();
-    helium::print_to(stderr, "{} layers, {} read\n", partial_report.layers, format_size(partial_report.layer_bytes));
-  };
-  HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck(layer::RemoteTenant(store, tenant), progress));
-  if (report.timelines == 0)
-    return fail(ErrorCode::kNotFound,
-                fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
-  for (const std::string& problem : report.problems) helium::print_to(stdout, "{}\n", problem);
-  helium::print_to(stdout, "timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n",
-                   report.timelines, report.layers, format_size(report.layer_bytes), report.unreferenced_layers,
-                   format_size(report.unreferenced_bytes), report.problems.size());
-  return report.problems.empty() ? 0 : 1;
 }
 
 // Locks the data directory against other pageservers. The lock is held until the descriptor is closed.
@@ -296,7 +274,7 @@ int main(int argc, char** argv) {
     return print_error(adopted.error());
   const auto exit_code = !arguments.check.tenant.empty()
                              ? run_backup_check(arguments.check, arguments.object_store, arguments.disk_reserve_bytes)
-                         : !arguments.fsck_tenant.empty() ? run_fsck(arguments)
+                         : !arguments.fsck_tenant.empty() ? run_fsck(arguments.fsck_tenant, arguments.object_store)
                                                           : run(arguments);
   return exit_code ? *exit_code : print_error(exit_code.error());
 }

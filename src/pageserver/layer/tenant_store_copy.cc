@@ -35,7 +35,9 @@ Result<TimelineIndex> TenantStore::copy_layers(const ShardId& source_id, const T
                 [&](const LayerDesc& layer) { return copies[id].layers[layer_name(layer)] == layer.file_size; });
   HELIUM_TRY(for_each_concurrently(missing.size(), [&](size_t i) -> Status {
     constexpr size_t kCopiesMin = 16;  // Each call makes progress, however slow the listings were.
-    if (i >= kCopiesMin && std::chrono::steady_clock::now() > deadline) return unfinished();
+    if (i >= kCopiesMin && std::chrono::steady_clock::now() > deadline)
+      return fail(ErrorCode::kUnavailable,
+                  fmt::format("{}, and {} layers are left", unfinished().error().message, missing.size() - i));
     const std::string name = layer_name(missing[i]);
     return own.store()->copy(source.layer_prefix(id) + name, own.layer_prefix(id) + name);
   }));

@@ -14,6 +14,7 @@
 #include "pageserver/layer/remote/fsck.h"
 #include "common/object_store/segment_verifier.h"
 #include "pageserver/tenant/tenant_config.h"
+#include "common/object_store/shard_map.h"
 
 namespace helium::pageserver {
 namespace {
@@ -125,7 +126,7 @@ Status check_retained_wal(ObjectStore& store, const TenantTimelineId& id, const 
   return note_segments(verified, pg::wal_segment_number(verifier.verified_lsn()), end_segno);
 }
 
-// Checks the objects that belong to the whole tenant.
+// Checks the objects that belong to a whole shard.
 Status check_claim_and_config(const layer::RemoteTenant& remote, BackupCheck& check) {
   Result<layer::Claim> claim = remote.newest_claim();
   if (claim && claim->generation == 0)
@@ -209,43 +210,127 @@ void apply_ancestors(const std::map<TimelineId, layer::TimelineIndex::Ancestor>&
   }
 }
 
-}  // namespace
+// One timeline on all shards.
+struct StoredTimeline {
+  uint32_t shard_count = 1;  // The count in shard 0's index.
+  bool has_wal = false;
+  std::vector<uint32_t> lacking_shards;
+};
 
-Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, const TenantId& tenant, CheckDepth depth) {
-  const layer::RemoteTenant remote(store, tenant);
-  HELIUM_ASSIGN(const auto listing, remote.list());
-  BackupChecks checks;
-  std::map<TimelineId, layer::TimelineIndex::Ancestor> ancestors;
-  for (const auto& [id, objects] : listing) {
-    if (objects.indexes.empty() || objects.is_deleted()) continue;
-    BackupCheck& check = checks[id];
-    check.end.timeline_id = id;
-    const Result<layer::TimelineIndex> index = check_index_and_layers(remote, id, objects, depth, check);
-    if (!index) {
-      HELIUM_TRY(note_damage(index, remote.index_key(id, objects.newest()), check));
-      continue;
+class TenantBackupCheck {
+ public:
+  TenantBackupCheck(std::shared_ptr<ObjectStore> store, const TenantId& tenant, const ShardMap& map, CheckDepth depth)
+      : store_(std::move(store)), tenant_(tenant), map_(map), depth_(depth) {}
+
+  // `shared` has the damage that concerns all timelines.
+  Result<BackupChecks> run(BackupCheck shared) {
+    HELIUM_ASSIGN(const auto listing, shard(0).list());
+    for (const auto& [id, objects] : listing) {
+      if (!objects.indexes.empty() && !objects.is_deleted()) HELIUM_TRY(check_timeline(id, objects));
     }
+    if (checks_.empty())
+      return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store_->describe(), tenant_));
+    for (const auto& [id, timeline] : timelines_) {
+      note_lacking_shards(id, timeline);
+      if (timeline.shard_count > map_.serving_count() && shared.damage.empty())
+        shared.damage.push_back({shard_map_prefix(tenant_),
+                                 fmt::format("the newest shard map '{}…' is missing, and the data is on {} shards",
+                                             shard_map_prefix(tenant_), timeline.shard_count)});
+    }
+    apply_ancestors(ancestors_, checks_);
+    for (uint32_t number = 0; number < map_.serving_count(); ++number) {
+      // An attach would take a shard other than 0 for a new one if it had no claim.
+      if (depth_ != CheckDepth::kSizes || number > 0) HELIUM_TRY(check_claim_and_config(shard(number), shared));
+    }
+    for (auto& [id, check] : checks_) std::ranges::copy(shared.damage, std::back_inserter(check.damage));
+    return std::move(checks_);
+  }
+
+ private:
+  layer::RemoteTenant shard(uint32_t number) const { return {store_, map_.shard(tenant_, number)}; }
+
+  // The shard whose layers end first decides where a restore ends, so the WAL is checked only from there. It is read
+  // after all layers, so that a copy of the read objects has no gap.
+  Status check_timeline(const TimelineId& id, layer::RemoteObjects objects) {
+    BackupCheck& check = checks_[id];
+    StoredTimeline& timeline = timelines_[id];
+    check.end.timeline_id = id;
+    std::optional<layer::TimelineIndex> shortest;
+    for (uint32_t number = 0; number < map_.serving_count(); ++number) {
+      const layer::RemoteTenant remote = shard(number);
+      if (number > 0) {
+        HELIUM_ASSIGN(auto listing, remote.list(id));
+        objects = std::move(listing[id]);
+      }
+      if (objects.indexes.empty() || objects.is_deleted()) {
+        timeline.lacking_shards.push_back(number);
+        continue;
+      }
+      BackupCheck layers;
+      Result<layer::TimelineIndex> index = check_index_and_layers(remote, id, objects, depth_, layers);
+      std::ranges::move(layers.damage, std::back_inserter(check.damage));
+      HELIUM_TRY(note_damage(index, remote.index_key(id, objects.newest()), check));
+      if (!index) continue;
+      if (index->ancestor && number == 0) ancestors_[id] = *index->ancestor;
+      if (number == 0) timeline.shard_count = index->ownership.striping.count;
+      if (!shortest || index->disk_consistent_lsn < shortest->disk_consistent_lsn) shortest = std::move(*index);
+    }
+    if (!shortest) return {};
     check.has_intact_layers = check.damage.empty();
-    if (index->ancestor) ancestors[id] = *index->ancestor;
-    check.end.lsn = index->disk_consistent_lsn;
-    if (!index->samples.empty())
-      check.end.last_commit_time = Timestamp(std::chrono::seconds(index->samples.back().time));
-    const std::string wal_key = WalDir(*store, {tenant, id}).prefix();
-    if (depth == CheckDepth::kHistory)
-      HELIUM_TRY(note_damage(check_retained_wal(*store, {tenant, id}, *index, check), wal_key, check));
+    HELIUM_TRY(check_wal({tenant_, id}, *shortest, check));
+    timeline.has_wal = check.end.lsn > shortest->start_lsn;
+    return {};
+  }
+
+  Status check_wal(const TenantTimelineId& id, const layer::TimelineIndex& index, BackupCheck& check) const {
+    check.end.lsn = index.disk_consistent_lsn;
+    if (!index.samples.empty()) check.end.last_commit_time = Timestamp(std::chrono::seconds(index.samples.back().time));
+    const std::string wal_key = WalDir(*store_, id).prefix();
+    if (depth_ == CheckDepth::kHistory)
+      HELIUM_TRY(note_damage(check_retained_wal(*store_, id, index, check), wal_key, check));
     const auto ends_wal = [&](const BackupDamage& each) {
       return each.blocks_restore && each.key.starts_with(wal_key);
     };
-    if (std::ranges::none_of(check.damage, ends_wal))
-      HELIUM_TRY(note_damage(check_wal_after_layers(*store, {tenant, id}, *index, check), wal_key, check));
+    if (std::ranges::any_of(check.damage, ends_wal)) return {};
+    return note_damage(check_wal_after_layers(*store_, id, index, check), wal_key, check);
   }
-  if (checks.empty())
-    return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), tenant));
-  apply_ancestors(ancestors, checks);
-  BackupCheck shared;
-  if (depth != CheckDepth::kSizes) HELIUM_TRY(check_claim_and_config(remote, shared));
-  for (auto& [id, check] : checks) check.damage.insert(check.damage.end(), shared.damage.begin(), shared.damage.end());
-  return checks;
+
+  // A shard may lack a timeline that it can still get: a branch without WAL, or one whose blocks another shard has.
+  void note_lacking_shards(const TimelineId& id, const StoredTimeline& timeline) {
+    if (ancestors_.contains(id) && !timeline.has_wal) return;
+    for (const uint32_t number : timeline.lacking_shards) {
+      if (number >= timeline.shard_count) continue;
+      std::string prefix = shard(number).index_key(id, {});
+      prefix.erase(prefix.rfind('/') + 1);
+      checks_[id].damage.push_back(
+          {prefix, fmt::format("shard {} is lost: the store has no object '{}…'", number, prefix)});
+      checks_[id].has_intact_layers = false;
+    }
+  }
+
+  const std::shared_ptr<ObjectStore> store_;
+  const TenantId tenant_;
+  const ShardMap map_;
+  const CheckDepth depth_;
+  BackupChecks checks_;
+  std::map<TimelineId, StoredTimeline> timelines_;
+  std::map<TimelineId, layer::TimelineIndex::Ancestor> ancestors_;
+};
+
+}  // namespace
+
+Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, const TenantId& tenant, CheckDepth depth) {
+  // The check begins again if a split has committed meanwhile. That can happen only a few times in a tenant's life.
+  Result<ShardMap> map = read_shard_map(*store, tenant);
+  while (true) {
+    BackupCheck shared;
+    HELIUM_TRY(note_damage(map, shard_map_prefix(tenant), shared));
+    const ShardMap checked = map.value_or(ShardMap());
+    HELIUM_ASSIGN(BackupChecks checks, TenantBackupCheck(store, tenant, checked, depth).run(std::move(shared)));
+    map = read_shard_map(*store, tenant);
+    if (!map && !layer::is_data_error(map.error())) return fail(map.error());
+    if (!map || map->serving_count() <= checked.serving_count()) return checks;
+  }
 }
 
 std::string format_backup_checks(const BackupChecks& checks) {

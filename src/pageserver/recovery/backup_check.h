@@ -1,5 +1,6 @@
 // Checks whether a tenant could be recovered from the object store alone, and up to where.
 //
+// It covers the shard map and all shards, except the new ones of a split that has not committed.
 // For each timeline it reads the current index, checks the layers, and reads and verifies the WAL after them. It
 // changes nothing, so the caller need not own the tenant, and the cluster may be running. The functions block and are
 // thread safe.

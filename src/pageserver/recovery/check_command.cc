@@ -10,6 +10,9 @@
 #include "common/object_store/shared_store.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/recovery/backup_check.h"
+#include "common/object_store/shard_map.h"
+#include "common/base/quantity.h"
+#include "pageserver/layer/remote/fsck.h"
 
 namespace helium::pageserver {
 namespace {
@@ -59,13 +62,49 @@ Result<int> run_backup_check(const CheckArguments& arguments, StoreLocation loca
   };
   HELIUM_ASSIGN(const auto store, open_read_only_store(location, on_read));
   HELIUM_ASSIGN(const BackupChecks checks, check_backup(store, tenant, depth));
-  if (copy) {  // No pageserver owns the tenant in the copy.
-    layer::RemoteTenant copied(copy, tenant);
+  const ShardMap map = copy ? read_shard_map(*copy, tenant).value_or(ShardMap()) : ShardMap();
+  for (uint32_t number = 0; copy && number < map.serving_count(); ++number) {  // No pageserver owns the copy.
+    layer::RemoteTenant copied(copy, map.shard(tenant, number));
     if (const auto claim = copied.newest_claim())
       HELIUM_TRY(copied.claim({claim->generation + 1, std::string(layer::Claim::kNobody)}));
   }
   helium::print_to(stdout, "{}\n", format_backup_checks(checks));
   return std::ranges::all_of(checks, [](const auto& each) { return each.second.damage.empty(); }) ? 0 : 1;
+}
+
+Result<int> run_fsck(const std::string& tenant_id, const StoreLocation& location) {
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(tenant_id));
+  HELIUM_ASSIGN(const auto store, open_read_only_store(location));
+  HELIUM_ASSIGN(const ShardMap map, read_shard_map(*store, tenant));
+  // No single shard shows that the map or all of a shard's indexes are lost.
+  HELIUM_ASSIGN(const BackupChecks checks, check_backup(store, tenant, CheckDepth::kSizes));
+  std::set<std::string> problems;
+  for (const auto& [id, check] : checks) {
+    for (const BackupDamage& each : check.damage)
+      if (each.key.ends_with('/') && !each.key.starts_with("wal/")) problems.insert(each.problem);
+  }
+  layer::FsckReport total;
+  auto last_printed = std::chrono::steady_clock::now();
+  const auto progress = [&](const layer::FsckReport& part) {
+    if (std::chrono::steady_clock::now() - last_printed < std::chrono::seconds(1)) return;
+    last_printed = std::chrono::steady_clock::now();
+    helium::print_to(stderr, "{} layers, {} read\n", total.layers + part.layers,
+                     format_size(total.layer_bytes + part.layer_bytes));
+  };
+  for (uint32_t number = 0; number < map.serving_count(); ++number) {
+    HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck({store, map.shard(tenant, number)}, progress));
+    total.layers += report.layers;
+    total.layer_bytes += report.layer_bytes;
+    total.unreferenced_layers += report.unreferenced_layers;
+    total.unreferenced_bytes += report.unreferenced_bytes;
+    for (const std::string& each : report.problems)
+      problems.insert(map.serving_count() == 1 ? each : fmt::format("shard {}, {}", number, each));
+  }
+  for (const std::string& problem : problems) helium::print_to(stdout, "{}\n", problem);
+  helium::print_to(stdout, "timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", checks.size(),
+                   total.layers, format_size(total.layer_bytes), total.unreferenced_layers,
+                   format_size(total.unreferenced_bytes), problems.size());
+  return problems.empty() ? 0 : 1;
 }
 
 }  // namespace helium::pageserver

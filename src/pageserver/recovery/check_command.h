@@ -20,4 +20,7 @@ struct CheckArguments {
 // `reserve_bytes` free. Call it before any thread is started.
 Result<int> run_backup_check(const CheckArguments& arguments, StoreLocation location, uint64_t reserve_bytes);
 
+// Implements `pageserver --fsck` for all shards of a tenant. It prints the problems, and returns the exit status.
+Result<int> run_fsck(const std::string& tenant_id, const StoreLocation& location);
+
 }  // namespace helium::pageserver

@@ -97,4 +97,26 @@ Result<StoredWalProgress> ingest_stored_wal(Tenant& tenant, ObjectStore& store, 
   return progress;
 }
 
+Result<StoredWalProgress> combine_shard_progress(Tenant& first, std::span<const StoredWalProgress> shards) {
+  // All ends are on one line of ancestors, so their LSNs can be compared.
+  StoredWalProgress lowest = *std::ranges::min_element(
+      shards, {}, [](const StoredWalProgress& each) { return std::pair(each.is_done, each.end.lsn); });
+  if (!lowest.is_done) return lowest;
+  if (lowest.end.lsn == shards.front().end.lsn) return shards.front();
+  // A compute can start only where shard 0 has a WAL position. It has one at each commit, so rounding loses none.
+  HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, first.find(lowest.end.timeline_id));
+  HELIUM_ASSIGN(const auto stored, timeline->store()->reader().get_latest(layer::Key::wal_position(), lowest.end.lsn));
+  if (!stored)
+    return fail(ErrorCode::kCorrupt, fmt::format("shard 0 has no WAL position of timeline {} at or before {}",
+                                                 lowest.end.timeline_id, lowest.end.lsn));
+  HELIUM_ASSIGN(const WalPosition position, decode_wal_position(stored->bytes));
+  // The only point before its own start from which a timeline can be branched is its last inherited commit.
+  const bool is_inherited = stored->lsn < timeline->store()->first_lsn() && position.commit_lsn.is_valid();
+  const Lsn rounded_lsn = is_inherited ? position.commit_lsn : stored->lsn;
+  if (lowest.stored_lsn == lowest.end.lsn) lowest.stored_lsn = rounded_lsn;
+  lowest.end.lsn = rounded_lsn;
+  if (position.time != 0) lowest.end.last_commit_time = from_pg_time(position.time);
+  return lowest;
+}
+
 }  // namespace helium::pageserver

@@ -38,4 +38,8 @@ struct StoredWalProgress {
 Result<StoredWalProgress> ingest_stored_wal(Tenant& tenant, ObjectStore& store, const TimelineId& id,
                                             const StoredWalRequest& request);
 
+// Returns the progress of the whole tenant, given that of each shard by number. `first` is shard 0. A shard's layers
+// can be ahead of the stored WAL, so the ends may differ. The result then ends at a point that all shards have.
+Result<StoredWalProgress> combine_shard_progress(Tenant& first, std::span<const StoredWalProgress> shards);
+
 }  // namespace helium::pageserver

@@ -9,6 +9,7 @@
 #include "pageserver/recovery/stored_wal_ingest.h"
 #include "common/pg/wal/wal_position.h"
 #include "common/base/text/json.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::pageserver {
 namespace {
@@ -248,10 +249,23 @@ Result<json> show_retained_wal(Tenants& tenants, const http::Request& request) {
       {"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
 }
 
-// Ingests WAL from the object store for about two seconds. The client repeats the request until it is done.
+Result<StoredWalProgress> decode_stored_wal_progress(const json& response) {
+  wire::JsonReader fields(response);
+  StoredWalProgress progress{
+      fields.get<bool>("done"),
+      {fields.parsed("end_timeline_id", parse_timeline_id), fields.parsed("end_lsn", parse_lsn), std::nullopt},
+      fields.parsed("stored_lsn", parse_lsn)};
+  if (fields.has("gap_lsn")) progress.end.gap_lsn = fields.parsed("gap_lsn", parse_lsn);
+  progress.end.record_error = fields.get_or<std::string>("record_error", "");
+  HELIUM_TRY(fields.status());
+  return progress;
+}
+
+// Ingests WAL from the object store for about two seconds. The client repeats the request until it is done. Shard 0
+// includes the new shards of a running split, because they have no other source for this WAL either.
 Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
-  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
   HELIUM_ASSIGN(const json body, request.body.empty() ? Result<json>(json::object()) : parse_body(request));
   wire::JsonReader fields(body);
   StoredWalRequest options{.deadline = Clock::now() + std::chrono::seconds(2),
@@ -263,9 +277,20 @@ Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
   }
   HELIUM_TRY(fields.status());
   if (!tenants.options().object_store) return fail(ErrorCode::kInvalid, "this pageserver has no object store");
-  HELIUM_ASSIGN(const StoredWalProgress progress,
-                ingest_stored_wal(*tenant, *tenants.options().object_store, id.timeline, options));
-  json response = to_json(id.timeline, progress.end);
+  HELIUM_ASSIGN(const ShardsStatus status, tenant->shard_id().number == 0 ? tenant->shards_status() : ShardsStatus());
+  const ShardCall call{"POST", fmt::format("/timeline/{}/ingest_stored_wal", id), body, std::chrono::hours(6)};
+  std::vector<StoredWalProgress> shards(status.map.count());
+  HELIUM_TRY(for_each_concurrently(shards.size(), shards.size(), [&](size_t number) -> Status {
+    if (number == 0) {
+      HELIUM_ASSIGN(shards[0], ingest_stored_wal(*tenant, *tenants.options().object_store, id, options));
+      return {};
+    }
+    HELIUM_ASSIGN(const json response, tenant->call_shard(number, call));
+    HELIUM_ASSIGN(shards[number], decode_stored_wal_progress(response));
+    return {};
+  }));
+  HELIUM_ASSIGN(const StoredWalProgress progress, combine_shard_progress(*tenant, shards));
+  json response = to_json(id, progress.end);
   response["done"] = progress.is_done;
   response["stored_lsn"] = to_string(progress.stored_lsn);
   return response;
@@ -371,7 +396,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
   route("GET", "/timeline/:timeline_id/size", timeline_size, kCallShard);
   route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
-  route("POST", "/timeline/:timeline_id/ingest_stored_wal", ingest_from_store);
+  route("POST", "/timeline/:timeline_id/ingest_stored_wal", ingest_from_store, auth::Action::kCallShard);
   route("POST", "/timeline/:timeline_id/repair", repair_object);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact, kCallShard);

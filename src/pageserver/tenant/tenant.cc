@@ -554,6 +554,12 @@ Status Tenant::repair_object(const TimelineId& id, const std::string& key) {
   HELIUM_TRY(check_active());
   layer::RemoteTenant& remote = *stores_.remote();
   if (key == remote.claim_prefix()) return remote.repair_claim(options_.owner);
+  if (id_.number == 0 && key == shard_map_prefix(id_.tenant)) {
+    const MutexLock map_lock(shard_map_mutex_);
+    HELIUM_ASSIGN(ShardMap map, other_shards_->map());
+    ++map.epoch;  // A map is never replaced in place.
+    return store_shard_map(map);
+  }
   if (key == remote.config_prefix()) {
     HELIUM_ASSIGN(const TenantConfig current, config());
     return remote.put_config(as_bytes(encode(current)));
