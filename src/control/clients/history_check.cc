@@ -9,6 +9,7 @@
 #include "common/state/notice.h"
 #include "common/wire/quorum.h"
 #include "control/clients/now.h"
+#include "common/base/threads/for_each.h"
 
 namespace helium::clients {
 namespace {
@@ -62,7 +63,7 @@ bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vect
 // Like compare_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
 HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const TenantTimelineId& id,
                                  const state::TimelineConfig& timeline, const std::vector<uint64_t>& members,
-                                 const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
+                                 const CombinedTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
   if (responses.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
       !majority_lacks_timeline(config, members, id))
     return compare_histories(pageserver, responses);
@@ -77,7 +78,7 @@ std::string tenant_option(const state::ClusterConfig& config, const TenantId& te
 }
 
 std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant,
-                          const state::TimelineConfig& timeline, const PageserverTimeline& pageserver,
+                          const state::TimelineConfig& timeline, const CombinedTimeline& pageserver,
                           const HistoryVerdict& verdict) {
   const std::string end = to_string(verdict.safekeepers_end_lsn), retained_lsn = to_string(pageserver.last_record_lsn);
   const std::string what =
@@ -158,7 +159,42 @@ void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageser
 
 }  // namespace
 
-HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
+Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  const state::TenantConfig* tenant = config.find_tenant(id.tenant);
+  std::vector<PageserverTimeline> shards(tenant != nullptr ? tenant->shard_map.serving_count() : 1);
+  HELIUM_ASSIGN(shards[0], pageserver_timeline(config, id.tenant, id.timeline));
+  if (shards.size() == 1) return combine_shards(shards);
+  HELIUM_TRY(for_each_concurrently(shards.size() - 1, shards.size(), [&](size_t index) -> Status {
+    const uint32_t number = index + 1;
+    Result<PageserverTimeline> found =
+        pageserver_timeline(config, tenant->shard_map.shard(id.tenant, number), id.timeline);
+    if (!found && found.error().code == ErrorCode::kNotFound) found.error().code = ErrorCode::kUnavailable;
+    if (!found) return fail(std::move(found).error().context(fmt::format("shard {}", number)));
+    shards[number] = std::move(*found);
+    return {};
+  }));
+  return combine_shards(shards);
+}
+
+CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards) {
+  CombinedTimeline all{shards.front()};
+  const PageserverTimeline& furthest = *std::ranges::max_element(shards, {}, &PageserverTimeline::last_record_lsn);
+  all.history = furthest.history;
+  all.furthest_record_lsn = furthest.last_record_lsn;
+  for (size_t number = 1; number < shards.size(); ++number) {
+    const PageserverTimeline& each = shards[number];
+    all.last_record_lsn = std::min(all.last_record_lsn, each.last_record_lsn);
+    all.readable_lsn = std::min(all.readable_lsn, each.readable_lsn);
+    all.disk_consistent_lsn = std::min(all.disk_consistent_lsn, each.disk_consistent_lsn);
+    all.known_commit_lsn = std::max(all.known_commit_lsn, each.known_commit_lsn);
+    all.latest_term = std::max(all.latest_term, each.latest_term);
+    if (all.ingest_error.empty() && !each.ingest_error.empty())
+      all.ingest_error = fmt::format("shard {}: {}", number, each.ingest_error);
+  }
+  return all;
+}
+
+HistoryVerdict compare_histories(const CombinedTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
   HistoryVerdict verdict;
   if (responses.empty()) return verdict;
   const auto generation_of = [](const SafekeeperTimeline& each) { return each.membership.generation; };
@@ -174,7 +210,7 @@ HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span
   const auto counts = [&](const SafekeeperTimeline& each) {
     return !each.filling && generation_of(each) == membership.generation;
   };
-  bool conflicts = contradicts(donor, pageserver.history, pageserver.last_record_lsn);
+  bool conflicts = contradicts(donor, pageserver.history, pageserver.furthest_record_lsn);
   verdict.commit_lsn = pageserver.known_commit_lsn;
   for (const SafekeeperTimeline& each : responses) {
     if (!counts(each)) continue;
@@ -195,7 +231,7 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
                          const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
-  HELIUM_ASSIGN(const PageserverTimeline pageserver, pageserver_timeline(config, id));
+  HELIUM_ASSIGN(const CombinedTimeline pageserver, timeline_on_all_shards(config, id));
   const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
   if (latest_term != nullptr) {
     *latest_term = pageserver.latest_term;
@@ -276,7 +312,7 @@ std::string describe_history_conflict(const state::ClusterConfig& config, const 
                                       const state::TimelineConfig& timeline) {
   if (timeline.branch.is_history()) return "";
   const TenantTimelineId id{tenant, timeline.id};
-  const Result<PageserverTimeline> pageserver = pageserver_timeline(config, id);
+  const Result<CombinedTimeline> pageserver = timeline_on_all_shards(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
   const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
   const HistoryVerdict verdict =

@@ -14,6 +14,15 @@
 
 namespace helium::clients {
 
+// A timeline on all shards that computes use. It has only the WAL that every shard has, but knows of the commits and
+// terms that any shard knows. pageserver_timeline() returns this too, unless it is given a shard.
+struct CombinedTimeline : PageserverTimeline {
+  Lsn furthest_record_lsn{};  // The highest last_record_lsn. `history` is from that shard.
+};
+CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards);  // Does no I/O.
+// Queries the shards. Only shard 0 causes kNotFound.
+Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id);
+
 struct HistoryVerdict {
   enum class Kind {
     kConsistent,     // Also used if too few safekeepers responded to decide.
@@ -29,7 +38,7 @@ struct HistoryVerdict {
 // Decides whether the safekeepers' WAL (`responses`) agrees with what the pageserver knows to be committed. Does no
 // I/O. The pageserver must have been queried before the safekeepers, because otherwise ongoing commits could make it
 // seem ahead of them.
-HistoryVerdict compare_histories(const PageserverTimeline& pageserver, std::span<const SafekeeperTimeline> responses);
+HistoryVerdict compare_histories(const CombinedTimeline& pageserver, std::span<const SafekeeperTimeline> responses);
 
 // Checks that the next election on the timeline would keep all committed WAL. If a majority of the safekeepers lacks
 // WAL that another safekeeper has, it first makes them catch up. Returns kExists with recovery instructions if

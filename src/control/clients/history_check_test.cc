@@ -15,7 +15,7 @@ struct MemberLog {
   uint64_t flush, commit;
 };
 
-Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<MemberLog>& logs, uint64_t known = 0) {
+Verdict judge(const CombinedTimeline& pageserver, const std::vector<MemberLog>& logs) {
   wire::Membership membership;
   membership.generation = 1;
   for (uint64_t id = 1; id <= 3; ++id) membership.members.emplace_back().id = id;
@@ -29,10 +29,15 @@ Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<M
     response.commit_lsn = Lsn(log.commit);
     for (const TermSwitch& entry : log.history) response.term_history.push_back({entry.term, entry.lsn});
   }
-  return compare_histories(
-             {.last_record_lsn = Lsn(ingested), .known_commit_lsn = Lsn(std::max(ingested, known)), .history = history},
-             responses)
-      .kind;
+  return compare_histories(pageserver, responses).kind;
+}
+
+PageserverTimeline ingested_up_to(const TermHistory& history, uint64_t lsn, uint64_t known = 0) {
+  return {.last_record_lsn = Lsn(lsn), .known_commit_lsn = Lsn(std::max(lsn, known)), .history = history};
+}
+
+Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<MemberLog>& logs, uint64_t known = 0) {
+  return judge(combine_shards(std::vector{ingested_up_to(history, ingested, known)}), logs);
 }
 
 const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}},
@@ -64,6 +69,19 @@ TEST(HistoryCheck, MissingOrOtherCommittedWalIsAConflict) {
   EXPECT_EQ(judge(kTwoTerms, 300, {kForkedLog, kForkedLog, kForkedLog}), Verdict::kConflict);
   EXPECT_EQ(judge(kOneTerm, 200, {kForkedLog, kForkedLog, kNewLog}), Verdict::kConflict)
       << "a conflict must be found even if only one safekeeper has the committed WAL";
+}
+
+TEST(HistoryCheck, TheFurthestShardProvesAConflictAndTheSlowestLimitsARestore) {
+  for (size_t furthest = 0; furthest < 4; ++furthest) {
+    std::vector<PageserverTimeline> shards(4, ingested_up_to(kOneTerm, 200));
+    shards[furthest] = ingested_up_to(kTwoTerms, 300);
+    shards[3 - furthest] = ingested_up_to(kOneTerm, 160);
+    const CombinedTimeline all = combine_shards(shards);
+    EXPECT_EQ(all.last_record_lsn, Lsn(160));
+    EXPECT_EQ(judge(all, {kNewLog, kNewLog}), Verdict::kConsistent);
+    EXPECT_EQ(judge(all, {kOldLog, kOldLog}), Verdict::kConflict);
+    EXPECT_EQ(judge(all, {kForkedLog, kForkedLog}), Verdict::kConflict);
+  }
 }
 
 }  // namespace

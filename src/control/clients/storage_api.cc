@@ -15,6 +15,7 @@
 #include "common/state/notice.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
+#include "control/clients/history_check.h"
 
 namespace helium::clients {
 
@@ -201,6 +202,8 @@ std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfi
   }
   std::map<TenantId, TenantProblem> first_problems;
   for (auto& [id, problem] : problems) {
+    // A tenant is detached on purpose only together with its shard 0.
+    if (id.number != 0 && problem.state == "detached") problem.state = "unattached";
     if (id.number != 0) problem.reason = fmt::format("shard {}: {}", id.number, problem.reason);
     first_problems.try_emplace(id.tenant, problem);
   }
@@ -214,6 +217,15 @@ InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, co
   for (const PageserverTimeline& each : list.value_or(std::vector<PageserverTimeline>())) {
     if (!each.reason.empty()) found.broken[to_string(each.id)] = each.reason;
     if (each.is_archived) found.archived.insert(to_string(each.id));
+  }
+  const state::TenantConfig* known = list ? config.find_tenant(tenant) : nullptr;
+  for (uint32_t number = 1; known != nullptr && number < known->shard_map.serving_count(); ++number) {
+    const auto other = decode_response<std::vector<PageserverTimeline>>(call_pageserver(
+        config, "GET", tenant_path(known->shard_map.shard(tenant, number)) + "/timeline", nullptr, kQuickTimeout));
+    if (!other) break;
+    for (const PageserverTimeline& each : *other)
+      if (!each.reason.empty())
+        found.broken.emplace(to_string(each.id), fmt::format("shard {}: {}", number, each.reason));
   }
   return found;
 }
@@ -272,7 +284,8 @@ Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, con
 }
 
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  return pageserver_timeline(config, id.tenant, id.timeline);
+  HELIUM_ASSIGN(PageserverTimeline combined, timeline_on_all_shards(config, id));
+  return combined;
 }
 
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const ShardId& shard,

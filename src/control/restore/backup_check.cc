@@ -18,6 +18,7 @@
 #include "common/state/notice.h"
 #include "control/restore/node_adoption.h"
 #include "common/object_store/marker.h"
+#include "common/base/shard_id.h"
 
 namespace helium::restore {
 namespace {
@@ -29,8 +30,8 @@ Result<std::vector<TenantId>> list_unknown_tenants(const state::ClusterConfig& c
   HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list(kClaims));
   std::map<TenantId, std::string> newest_claims;
   for (const ObjectInfo& claim : claims) {
-    const Result<TenantId> id = parse_tenant_id(claim.key.substr(kClaims.size(), 32));
-    if (id && config.find_tenant(*id) == nullptr) newest_claims[*id] = claim.key;
+    const Result<ShardId> id = shard_of_key(claim.key);
+    if (id && id->number == 0 && config.find_tenant(id->tenant) == nullptr) newest_claims[id->tenant] = claim.key;
   }
   std::vector<TenantId> unknown;
   for (const auto& [id, key] : newest_claims) {
@@ -85,6 +86,11 @@ void compare_with_state(const state::ClusterConfig& config, const state::TenantC
 }
 
 }  // namespace
+
+Result<ShardId> shard_of_key(std::string_view key) {
+  key.remove_prefix(key.find('/') + 1);
+  return parse_shard_id(key.substr(0, key.find('/')));
+}
 
 Result<nlohmann::json> read_tenant_backup(const TenantId& tenant, const StoreLocation& location, ObjectStore& store,
                                           CheckDepth depth, const std::vector<std::string>& arguments) {

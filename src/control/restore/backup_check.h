@@ -8,6 +8,7 @@
 #include "common/object_store/object_store.h"
 #include "control/restore/recovery.h"
 #include "control/features/backup/verification.h"
+#include "common/base/shard_id.h"
 
 namespace helium::restore {
 
@@ -21,6 +22,9 @@ struct BackupCheck {
 
 // See pageserver/recovery/backup_check.h.
 BOOST_DEFINE_ENUM_CLASS(CheckDepth, kSizes, kContent, kHistory)
+
+// Returns the shard that writes an object under claims/, shards/ or tenants/. Errors: kInvalid.
+Result<ShardId> shard_of_key(std::string_view key);
 
 // Runs `pageserver --check-backup` with further `arguments`, and returns its list of timelines. It blocks. Returns
 // kCanceled if the command is interrupted.

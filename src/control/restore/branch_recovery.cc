@@ -19,6 +19,7 @@
 #include "control/store/endpoint_records.h"
 #include "control/store/history_timelines.h"
 #include "node/daemons/daemons.h"
+#include "control/restore/shard_recovery.h"
 
 namespace helium::restore {
 namespace {
@@ -187,6 +188,9 @@ Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const
     return fail(ErrorCode::kExists,
                 fmt::format("timeline {} is already branch '{}'", to_string(id.timeline), known->branch_name));
   if (known == nullptr) HELIUM_TRY(register_timeline(cluster, id, branch_name));
+  // The state has learned of the whole project only through this timeline.
+  if (cluster.object_store() && cluster.config.find_tenant(id.tenant)->timelines.size() == 1)
+    HELIUM_TRY(attach_stored_shards(cluster, id.tenant));
   const state::TimelineConfig timeline = *cluster.config.find_timeline(id);
   HELIUM_ASSIGN(const WalCopies copies, find_wal_copies(cluster, id.tenant, timeline, IfStopped::kFail));
   if (!copies.is_complete) return continue_on_successor(cluster, id, skips_damaged);

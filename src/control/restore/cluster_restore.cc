@@ -18,7 +18,7 @@
 #include "common/state/endpoint.h"
 #include "common/state/release.h"
 #include "common/state/work_lock.h"
-#include "control/clients/assignment.h"
+#include "control/restore/shard_recovery.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/hidden_snapshots.h"
@@ -316,7 +316,8 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
     if (const auto warning = drop_missing_certificate(config.proxy)) print_progress("warning: {}", *warning);
     // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
     for (state::TenantConfig& tenant : config.tenants.change_all())
-      tenant.shards[0].assignment = std::max(tenant.shards[0].assignment, uint64_t{record.incarnation} << 32);
+      for (state::ShardConfig& shard : tenant.shards)
+        shard.assignment = std::max(shard.assignment, uint64_t{record.incarnation} << 32);
     if (!config.has_network()) HELIUM_TRY(take_all_endpoints(cluster));
     HELIUM_TRY(sources::stage_pause_of_all_sources(cluster));  // The original cluster may still use the slots.
     record.step = RestoreStep::kConfigured;
@@ -328,12 +329,19 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
 Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, const state::TenantConfig& tenant,
                                                  const RestoreOptions& options, bool skips_wal) {
   HELIUM_ASSIGN(state::Cluster own, state::Cluster::open());  // The attach stores its number, and other threads do too.
-  const Status attached = clients::attach_shard(own, tenant.id, tenant.shards[0].pageserver);
+  const Status attached = attach_stored_shards(own, tenant.id);
   // A tenant that is absent from the store was being created or purged. Otherwise its timelines report the error.
-  if (!attached && attached.error().code != ErrorCode::kNotFound && !options.skips_damaged)
+  if (!attached && attached.error().code != ErrorCode::kNotFound &&
+      (!options.skips_damaged || is_retryable(attached.error())))
     return fail(Error(attached.error()).context("project " + clients::project_label(cluster.config, tenant.id)));
   if (tenant.project.is_purging) return std::vector<Recovery>();
-  return recover_tenant(cluster, tenant, {"restore", options.accepts_loss, options.skips_damaged, skips_wal});
+  if (!attached && attached.error().code != ErrorCode::kNotFound) {
+    std::vector<Recovery> damaged;
+    for (const state::TimelineConfig& each : tenant.timelines)
+      damaged.push_back({.kind = Recovery::Kind::kDamaged, .timeline = each.id, .problem = attached.error().message});
+    return damaged;
+  }
+  return recover_tenant(own, tenant, {"restore", options.accepts_loss, options.skips_damaged, skips_wal});
 }
 
 // An interrupted restore may have left daemons that are still starting, and start_daemons() does not wait for those.

@@ -166,8 +166,9 @@ class Scrub {
     const TenantTimelineId id{object.tenant, object.timeline};
     const nlohmann::json body{{"key", object.key}};
     if (object.key.starts_with("wal/")) return post_to_any_member(id, "/repair", body.dump(), kRepairTimeout);
-    return without_value(
-        clients::call_pageserver(config_, "POST", clients::timeline_path(id) + "/repair", body, kRepairTimeout));
+    HELIUM_ASSIGN(const ShardId shard, restore::shard_of_key(object.key));
+    return without_value(clients::call_pageserver(
+        config_, "POST", clients::timeline_path(shard, id.timeline) + "/repair", body, kRepairTimeout));
   }
 
   state::Cluster& cluster_;
