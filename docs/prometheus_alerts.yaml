@@ -50,7 +50,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The pageserver of branch {{ $labels.branch }} is down or makes no progress."
+          summary: "A pageserver of branch {{ $labels.branch }} is down or makes no progress."
+      - alert: HeliumShardLags
+        expr: pageserver_shard_lag_bytes > 1e9
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Shard {{ $labels.shard }} of project {{ $labels.tenant_id }} is over 1 GB behind, and holds back WAL and history."
       - alert: HeliumStorageDaemonDown
         expr: helium_control_storage_daemon_up == 0
         for: 1m

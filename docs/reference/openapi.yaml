@@ -3775,6 +3775,51 @@ paths:
                     properties: {cursor: {type: string, description: It is present if there is another page.}}
         default: {$ref: '#/components/responses/Error'}
 
+  /projects/{project_id}/shards:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Console]
+      summary: Get the size and lag of each shard
+      description: The sizes are from each shard's latest report, and are null if there is none.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [split_phase, former_count, shards]
+                properties:
+                  split_phase:
+                    type: string
+                    enum: [none, copying, switching]
+                    description: The phase of the running split.
+                  former_count: {type: integer, description: The number of shards without those that a running split adds.}
+                  shards:
+                    type: array
+                    description: The shards by number.
+                    items:
+                      type: object
+                      required: [number, state, physical_bytes, unfiltered_bytes, lag_bytes]
+                      properties:
+                        number: {type: integer, description: The first shard has the number 0.}
+                        state:
+                          type: string
+                          enum: [serving, copying, copied, moving, delayed, unavailable, unknown]
+                          description: >-
+                            A new shard of a split is `copying` and then `copied`. A shard is `delayed` while it lacks a
+                            branch or has an error, and `unavailable` while its pageserver does not respond.
+                        physical_bytes: {type: integer, nullable: true, description: The size of its layer files.}
+                        unfiltered_bytes:
+                          type: integer
+                          nullable: true
+                          description: The size of the files that still have blocks of other shards. It falls to 0 after a split.
+                        lag_bytes:
+                          type: integer
+                          nullable: true
+                          description: The WAL that it has yet to ingest on its slowest branch.
+        default: {$ref: '#/components/responses/Error'}
+
   /projects/{project_id}/storage:
     parameters: [{$ref: '#/components/parameters/project_id'}]
     get:

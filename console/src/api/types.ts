@@ -16,6 +16,7 @@ export type Project = Schemas['Project'];
 export type Branch = Schemas['Branch'];
 export type Endpoint = Schemas['Endpoint'];
 export type Operation = Schemas['Operation'];
+export type ProjectShards = ResponseOf<'/projects/{project_id}/shards'>;
 export type SqlAccess = ResponseOf<'/projects/{project_id}/branches/{branch_id}/sql_access'>;
 export type Address = NonNullable<SqlAccess['connection']>;
 export type History = ResponseOf<'/projects/{project_id}/branches/{branch_id}/history'>;

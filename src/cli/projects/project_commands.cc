@@ -110,6 +110,37 @@ Status create_project(const ApiClient& api, const ProjectOptions& options) {
   return print_creation(response, "project");
 }
 
+// Adds the lines about storage to the output of `project get`. `storage` is the response of GET …/shards.
+void add_storage_fields(const json& project, const json& storage,
+                        std::vector<std::pair<std::string, std::string>>& fields) {
+  const json& shards = storage.at("shards");
+  // The project's own figure is measured only periodically, so it serves for when a shard does not respond.
+  uint64_t total = 0;
+  bool is_complete = true;
+  for (const json& each : shards) {
+    is_complete &= each.at("physical_bytes").is_number();
+    if (is_complete) total += each.at("physical_bytes").get<uint64_t>();
+  }
+  fields.emplace_back("Storage",
+                      format_size(is_complete ? total : project.value("synthetic_storage_size", uint64_t{0})));
+  fields.emplace_back("Written this month", format_size(project.value("written_data_bytes", uint64_t{0})));
+  const std::string phase = field_text(storage, "split_phase");
+  fields.emplace_back("Shards", phase == "none"
+                                    ? std::to_string(shards.size())
+                                    : fmt::format("{}, being split into {} ({})", field_text(storage, "former_count"),
+                                                  shards.size(), phase));
+  if (shards.size() == 1) return;
+  for (const json& each : shards) {
+    std::string text = field_text(each, "state");
+    if (each.at("physical_bytes").is_number()) {
+      text +=
+          fmt::format(", size {}, lag {}", format_size(each.at("physical_bytes")), format_size(each.at("lag_bytes")));
+      if (each.at("unfiltered_bytes") != 0) text += ", unfiltered " + format_size(each.at("unfiltered_bytes"));
+    }
+    fields.emplace_back("Shard " + field_text(each, "number"), text);
+  }
+}
+
 Status show_project(const ApiClient& api, const ProjectOptions& options) {
   using Pointer = json::json_pointer;
   HELIUM_ASSIGN(const ProjectClient client, open_project(api, options.name));
@@ -129,20 +160,24 @@ Status show_project(const ApiClient& api, const ProjectOptions& options) {
   for (const auto& [setting, value] :
        project.value(Pointer("/settings/pg_settings"), std::map<std::string, std::string>()))
     pg_settings += fmt::format("{}{}={}", pg_settings.empty() ? "" : " ", setting, value);
-  return print_fields(project, {{"Name", field_text(project, "name")},
-                                {"ID", field_text(project, "id")},
-                                {"PostgreSQL", field_text(project, "pg_version")},
-                                {"Created", field_time(project, "created_at")},
-                                {"History retention", format_duration(project.at("history_retention_seconds"))},
-                                {"Allowed IPs", ips.empty() ? "all" : ips},
-                                {"Superuser", yes_or_no("superuser")},
-                                {"Egress", project.value(Pointer("/settings/egress"), "unrestricted")},
-                                {"Logical replication", yes_or_no("enable_logical_replication")},
-                                {"Settings", pg_settings},
-                                {"Active this month", format_duration(project.at("active_time_seconds"))},
-                                {"Active time quota", quota("active_time_seconds", format_duration)},
-                                {"Compute time quota", quota("compute_time_seconds", format_duration)},
-                                {"Branch size quota", quota("logical_size_bytes", format_size)}});
+  std::vector<std::pair<std::string, std::string>> fields{
+      {"Name", field_text(project, "name")},
+      {"ID", field_text(project, "id")},
+      {"PostgreSQL", field_text(project, "pg_version")},
+      {"Created", field_time(project, "created_at")},
+      {"History retention", format_duration(project.at("history_retention_seconds"))},
+      {"Allowed IPs", ips.empty() ? "all" : ips},
+      {"Superuser", yes_or_no("superuser")},
+      {"Egress", project.value(Pointer("/settings/egress"), "unrestricted")},
+      {"Logical replication", yes_or_no("enable_logical_replication")},
+      {"Settings", pg_settings},
+      {"Active this month", format_duration(project.at("active_time_seconds"))},
+      {"Active time quota", quota("active_time_seconds", format_duration)},
+      {"Compute time quota", quota("compute_time_seconds", format_duration)},
+      {"Branch size quota", quota("logical_size_bytes", format_size)}};
+  // An older server does not have this route.
+  if (const Result<json> storage = api.get(client.path + "/shards")) add_storage_fields(project, *storage, fields);
+  return print_fields(project, fields);
 }
 
 Status update_project(const ApiClient& api, const ProjectOptions& options) {

@@ -30,9 +30,22 @@ bool is_copy_stalled(uint64_t safekeeper_id, const TimelineSample& first, const 
          !holds_committed_wal(now, latest);
 }
 
-bool is_ingest_stalled(const TimelineSample& first, const TimelineSample& latest) {
-  return first.ingest && latest.ingest && first.ingest->last_record_lsn < first.commit_lsn() &&
-         latest.ingest->last_record_lsn == first.ingest->last_record_lsn;
+std::vector<uint32_t> find_stalled_shards(const TimelineSample& first, const TimelineSample& latest) {
+  std::vector<uint32_t> stalled;
+  for (uint32_t number = 0; number < std::min(first.shards.size(), latest.shards.size()); ++number) {
+    const std::optional<IngestPosition>&before = first.shards[number].ingest, &now = latest.shards[number].ingest;
+    if (before && now && before->last_record_lsn < first.commit_lsn() &&
+        now->last_record_lsn == before->last_record_lsn)
+      stalled.push_back(number);
+  }
+  return stalled;
+}
+
+// Returns a sentence to append to a finding, or nothing for a project with one shard.
+std::string name_affected_shards(const std::vector<uint32_t>& numbers, const TimelineSample& sample) {
+  if (sample.shards.size() == 1) return "";
+  return fmt::format(". This concerns shard{} {}, for which the project retains all new WAL and history meanwhile",
+                     numbers.size() == 1 ? "" : "s", fmt::join(numbers, ", "));
 }
 
 std::string describe_absent_copy(uint64_t id, WalCopy::State state) {
@@ -99,25 +112,32 @@ bool TimelineHealth::has(HealthFinding::Kind kind) const {
 }
 
 bool awaits_progress(const TimelineSample& first, const TimelineSample& latest) {
-  return is_ingest_stalled(first, latest) || std::ranges::any_of(latest.copies, [&](const auto& member) {
-           return is_copy_stalled(member.first, first, latest);
-         });
+  return !find_stalled_shards(first, latest).empty() || std::ranges::any_of(latest.copies, [&](const auto& member) {
+    return is_copy_stalled(member.first, first, latest);
+  });
 }
 
 TimelineHealth evaluate_timeline(const TimelineSample& first, const TimelineSample& latest) {
   TimelineHealth health = evaluate_wal_copies(first, latest);
-  if (!latest.is_pageserver_up) {
+  std::vector<uint32_t> down;
+  for (uint32_t number = 0; number < latest.shards.size(); ++number)
+    if (!latest.shards[number].is_pageserver_up) down.push_back(number);
+  if (!down.empty()) {
     health.findings.push_back({HealthFinding::Kind::kPageserverDown, true,
                                "the pageserver does not respond, so reads of pages that are not cached wait (start "
-                               "it with 'helium start', or restart it if it is running)"});
-  } else if (is_ingest_stalled(first, latest)) {
-    const std::string& error = latest.ingest->error;
+                               "it with 'helium start', or restart it if it is running)" +
+                                   name_affected_shards(down, latest),
+                               down.front()});
+  }
+  if (const std::vector<uint32_t> stalled = find_stalled_shards(first, latest); !stalled.empty()) {
+    const auto& [last_record_lsn, error] = *latest.shards[stalled.front()].ingest;
     health.findings.push_back(
         {HealthFinding::Kind::kIngestStalled, true,
          fmt::format("ingest is stalled: the pageserver remains at {} although WAL is committed up to {}{} (see "
                      "'helium logs pageserver')",
-                     to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
-                     error.empty() ? "" : ": " + error)});
+                     to_string(last_record_lsn), to_string(latest.commit_lsn()), error.empty() ? "" : ": " + error) +
+             name_affected_shards(stalled, latest),
+         stalled.front()});
   }
   return health;
 }

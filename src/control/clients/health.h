@@ -39,11 +39,15 @@ struct IngestPosition {
   std::string error;  // The last ingest error, or empty.
 };
 
+struct ShardSample {
+  bool is_pageserver_up = true;
+  std::optional<IngestPosition> ingest{};  // Absent if the pageserver is down or has no reason to ingest.
+};
+
 // The state of one timeline at one moment.
 struct TimelineSample {
   std::map<uint64_t, WalCopy> copies;  // One entry for each member, by safekeeper id.
-  bool is_pageserver_up = true;
-  std::optional<IngestPosition> ingest;  // Absent if the pageserver is down or has no reason to ingest.
+  std::vector<ShardSample> shards{};   // The shards that computes use, by number.
 
   // Returns the highest position that any member knows to be committed.
   Lsn commit_lsn() const;
@@ -54,6 +58,7 @@ struct HealthFinding {
   Kind kind;
   bool is_problem = false;  // False means a warning: the branch works, and no copy is permanently lost.
   std::string text;         // Describes what is wrong and what to do. It does not name the branch.
+  uint32_t shard = 0;       // The first affected shard, for kPageserverDown and kIngestStalled.
 };
 
 struct TimelineHealth {

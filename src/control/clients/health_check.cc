@@ -48,9 +48,13 @@ class HealthSampler {
     }
     // Query the pageserver only if the branch has committed WAL that is not in uploaded layer files yet. This avoids a
     // request for each idle branch.
-    if (pageservers_up[tenant.shards[0].pageserver] && uploaded_lsn < sample.commit_lsn())
-      sample.ingest = ingest_position(tenant, timeline);
-    sample.is_pageserver_up = pageservers_up[tenant.shards[0].pageserver];
+    for (uint32_t number = 0; number < tenant.shard_map.serving_count(); ++number) {
+      const state::ShardConfig& shard = tenant.shards[number];
+      ShardSample& added = sample.shards.emplace_back();
+      if (pageservers_up[shard.pageserver] && uploaded_lsn < sample.commit_lsn())
+        added.ingest = ingest_position(shard, timeline_path(tenant.shard_map.shard(tenant.id, number), timeline.id));
+      added.is_pageserver_up = pageservers_up[shard.pageserver];
+    }
     return sample;
   }
 
@@ -60,14 +64,12 @@ class HealthSampler {
   // Returns how far the pageserver has ingested the timeline's WAL. Returns nothing for a detached tenant or an
   // archived timeline, which are not meant to ingest. For a timeline that the pageserver could not load or attach, the
   // result has an error and no LSN.
-  std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant,
-                                                const state::TimelineConfig& timeline) {
+  std::optional<IngestPosition> ingest_position(const state::ShardConfig& shard, const std::string& path) {
     const auto response = decode_response<PageserverTimeline>(
-        call_pageserver(config_, tenant.shards[0].pageserver, "GET", timeline_path({tenant.id, timeline.id}), nullptr,
-                        kHealthRequestTimeout));
+        call_pageserver(config_, shard.pageserver, "GET", path, nullptr, kHealthRequestTimeout));
     if (!response && response.error().code == ErrorCode::kTimeout)
-      pageservers_up[tenant.shards[0].pageserver] = false;
-    else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.shards[0].moving_to)
+      pageservers_up[shard.pageserver] = false;
+    else if (!response && response.error().code != ErrorCode::kNotFound && !shard.moving_to)
       return IngestPosition{Lsn(), response.error().full_text()};
     if (!response || response->is_archived) return std::nullopt;
     return IngestPosition{response->last_record_lsn,

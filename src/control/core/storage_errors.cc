@@ -19,6 +19,12 @@ Error safekeeper_outage(const Error& cause) { return outage_error("too few safek
 Error diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Error error) {
   if (is_public(error) || !is_retryable(error) || error.code == ErrorCode::kNoSpace) return error;
   if (!clients::check_pageserver(config, tenant)) return pageserver_outage(error);
+  if (const state::TenantConfig* known = config.find_tenant(tenant)) {
+    std::set<uint64_t> checked{known->shards[0].pageserver};
+    for (const state::ShardConfig& shard : std::span(known->shards).first(known->shard_map.serving_count()))
+      if (checked.insert(shard.pageserver).second && !clients::check_pageserver(config, shard.pageserver))
+        return pageserver_outage(error);
+  }
   if (!clients::check_safekeeper_majority(config)) return safekeeper_outage(error);
   return error;
 }

@@ -111,9 +111,8 @@ void inspect_project(const state::Cluster& cluster, const state::TenantConfig& t
                              timeline.branch.id));
   }
   // Each request to a daemon that is down would wait for its timeout.
-  if (!storage.pageservers_up.contains(tenant.shards[0].pageserver) ||
-      !storage.pageservers_up.at(tenant.shards[0].pageserver))
-    return;
+  for (const state::ShardConfig& shard : tenant.shards)
+    if (!storage.pageservers_up.contains(shard.pageserver) || !storage.pageservers_up.at(shard.pageserver)) return;
   for (const auto& [id, reason] : clients::find_inactive_timelines(cluster.config, tenant.id).broken)
     findings.add("project_broken", fmt::format("timeline {} is broken: {}", id, reason));
   const auto is_up = [&](uint64_t id) { return storage.safekeepers_up.contains(id) && storage.safekeepers_up.at(id); };

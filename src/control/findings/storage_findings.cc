@@ -87,7 +87,8 @@ void add_branch_findings(const state::Cluster& cluster, const clients::StorageHe
           added.node = name_of_node(config, config.find_safekeeper(member)->node);
       }
       if (each.kind == kPageserverDown || each.kind == kIngestStalled)
-        added.node = name_of_node(config, config.pageserver_of(branch.id.tenant).node);
+        added.node =
+            name_of_node(config, config.pageserver_of(config.shard_by_number(branch.id.tenant, each.shard)).node);
     }
   }
   if (findings.list.size() == before && !storage.branches.empty())

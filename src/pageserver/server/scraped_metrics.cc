@@ -16,6 +16,12 @@ namespace {
 using prometheus::ClientMetric;
 using prometheus::MetricType;
 
+// `split` tells a shard from one with the same number that a canceled split has left.
+std::vector<ClientMetric::Label> shard_labels(const ShardId& id) {
+  return {
+      {"tenant_id", to_string(id.tenant)}, {"shard", std::to_string(id.number)}, {"split", std::to_string(id.split)}};
+}
+
 struct MetricsBuilder {
   std::vector<prometheus::MetricFamily>& families;
 
@@ -45,11 +51,27 @@ struct MetricsBuilder {
     }
   }
 
-  // Returns the bytes that the timeline has on the local disk.
-  uint64_t add_timeline_metrics(const Timeline& timeline) {
+  // Returns the bytes that the shard has on the local disk.
+  uint64_t add_shard_metrics(const ShardId& id, const std::vector<TimelineEntry>& entries) {
+    ShardStatus status;
+    for (const TimelineEntry& entry : entries) {
+      if (!entry.timeline) continue;
+      add_timeline_metrics(*entry.timeline);
+      status.add(entry.report(), entry.receiver->known_commit_lsn());
+    }
+    const std::vector<ClientMetric::Label> labels = shard_labels(id);
+    add_value("pageserver_shard_bytes", "Size of the shard's layer files", status.physical_bytes, labels);
+    add_value("pageserver_shard_unfiltered_bytes", "Size of the layer files that still have blocks of other shards",
+              status.unfiltered_bytes, labels);
+    add_value("pageserver_shard_lag_bytes", "Committed WAL that the shard has not ingested, on its slowest timeline",
+              status.lag_bytes, labels);
+    return status.resident_bytes;
+  }
+
+  void add_timeline_metrics(const Timeline& timeline) {
     const layer::StoreStats stats = timeline.store()->stats();
-    const std::vector<ClientMetric::Label> labels = {{"tenant_id", to_string(timeline.id().tenant)},
-                                                     {"timeline_id", to_string(timeline.id().timeline)}};
+    std::vector<ClientMetric::Label> labels = shard_labels(timeline.shard_id());
+    labels.push_back({"timeline_id", to_string(timeline.id().timeline)});
     add_value("pageserver_last_record_lsn", "End LSN of the last ingested record, in bytes",
               timeline.last_record_lsn().bytes(), labels);
     add_value("pageserver_disk_consistent_lsn", "LSN up to which data is durable on the local disk, in bytes",
@@ -66,7 +88,6 @@ struct MetricsBuilder {
     add_value("pageserver_delta_layers", "Delta layer files", stats.delta_layers, labels);
     add_value("pageserver_image_layers", "Image layer files", stats.image_layers, labels);
     add_value("pageserver_layer_file_bytes", "Size of all layer files", stats.layer_file_bytes, labels);
-    return stats.resident_bytes;
   }
 
   void add_secondary_metrics(const Secondaries& secondaries) {
@@ -116,17 +137,14 @@ struct MetricsBuilder {
 void append_scraped_metrics(const Tenants& tenants, std::vector<prometheus::MetricFamily>& families) {
   MetricsBuilder builder{families};
   uint64_t broken_tenants = 0, unattached_tenants = 0, broken_timelines = 0;
+  std::map<TenantId, uint64_t> disk_bytes;
   for (const auto& tenant : tenants.tenants()) {
     if (!tenant->check_active()) ++(tenant->is_broken() ? broken_tenants : unattached_tenants);
-    uint64_t disk_bytes = 0;
-    for (const TimelineEntry& entry : tenant->timelines()) {
-      if (entry.timeline)
-        disk_bytes += builder.add_timeline_metrics(*entry.timeline);
-      else
-        ++broken_timelines;
-    }
-    TenantAccount::of(tenant->id())->set(Resource::kDiskBytes, disk_bytes);
+    const std::vector<TimelineEntry> entries = tenant->timelines();
+    for (const TimelineEntry& entry : entries) broken_timelines += !entry.timeline;
+    disk_bytes[tenant->id()] += builder.add_shard_metrics(tenant->shard_id(), entries);
   }
+  for (const auto& [id, bytes] : disk_bytes) TenantAccount::of(id)->set(Resource::kDiskBytes, bytes);
   for (const ResourceUse& use : largest_users()) {
     builder.add_value(use.is_total ? "pageserver_tenant_usage_total" : "pageserver_tenant_usage",
                       "The use of each resource by its ten largest users", use.amount,

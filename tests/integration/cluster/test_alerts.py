@@ -17,6 +17,7 @@ CASES = {
     "HeliumCommitsWait": (f"branch_wal_quorum{{{BRANCH}}}", 1, 0, 1),
     "HeliumTooFewWalCopies": (f"branch_wal_copies{{{BRANCH}}}", 3, 2, 10),
     "HeliumIngestStalled": (f"branch_ingest_stalled{{{BRANCH}}}", 0, 1, 1),
+    "HeliumShardLags": ('pageserver_shard_lag_bytes{shard="2"}', 8192, 2 * 10**9, 30),
     "HeliumStorageDaemonDown": ('storage_daemon_up{daemon="safekeeper",id="4"}', 1, 0, 1),
     "HeliumBackupLate": ("state_upload_lag_seconds", 2, 31, 1),
     "HeliumCriticalFinding": ('findings{id="commits_wait",level="critical"}', 0, 1, 1),
@@ -42,7 +43,7 @@ def scenario(alert, series, values, firing):
     query = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
     checks = [{"expr": query, "eval_time": f"{minute}m", "exp_samples": [{"labels": "{}", "value": 1}] * fires}
               for minute, fires in firing.items()]
-    name = series if series.startswith("up{") else "helium_control_" + series
+    name = series if series.startswith(("up{", "pageserver_")) else "helium_control_" + series
     return {"interval": "1m", "input_series": [{"series": name, "values": values}], "promql_expr_test": checks}
 
 

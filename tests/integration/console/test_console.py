@@ -43,6 +43,12 @@ def test_diffs_reviews_and_masking_in_the_browser(make_cluster_of):
 
 
 @pytest.mark.long
+def test_shards_and_a_split_in_the_browser(make_cluster_of):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--initial-shards", "4", "--stripe-blocks", "2"])
+    run_script(cluster, "shards.mjs", ROOT / "build" / "screenshots")
+
+
+@pytest.mark.long
 def test_the_editors_lose_and_damage_nothing(make_cluster_of):
     run_script(make_cluster_of(ControlPlaneCluster), "editing.mjs")
 

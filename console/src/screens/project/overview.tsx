@@ -9,6 +9,7 @@ import { Card, Page, Stats } from '../../ui/layout';
 import { Loaded } from '../../ui/states';
 import { Connect } from './connect';
 import { EndpointList } from './endpoints';
+import { Shards } from './shards';
 import { Storage } from './storage';
 
 export default function OverviewScreen() {
@@ -72,6 +73,7 @@ export default function OverviewScreen() {
         </Card>
       )}
       <Storage />
+      <Shards />
     </Page>
   );
 }

@@ -26,6 +26,7 @@
 #include "control/core/computes/assignments.h"
 #include "control/findings/collect.h"
 #include "control/findings/storage_findings.h"
+#include "control/clients/shard_overview.h"
 
 namespace helium::cli {
 namespace {
@@ -133,13 +134,23 @@ std::string describe_disk(const json& disk) {
   return fmt::format("{} free of {}", format_size(disk["free_bytes"]), format_size(disk["total_bytes"]));
 }
 
+void add_shard_rows(const state::ClusterConfig& config, const state::TenantConfig& tenant,
+                    const clients::StorageHealth& storage, json& rows) {
+  for (const clients::ShardOverview& each : clients::fetch_shard_overview(config, tenant, storage.pageservers_up))
+    rows.emplace_back(each.public_fields())
+        .update({{"project", clients::project_label(config, tenant.id)},
+                 {"tenant_id", to_string(tenant.id)},
+                 {"pageserver", tenant.shards[each.number].pageserver},
+                 {"error", each.status ? each.status->error : ""}});
+}
+
 Result<json> overview(const state::Cluster& cluster, const findings::Observations& observed) {
   const state::ClusterConfig& config = cluster.config;
   json page = machine_overview(cluster);
   page.update({{"api", node::api_url(config)},
                {"proxy", to_string(node::local_address(config.proxy.listen))},
                {"domain", config.proxy.domain}});
-  for (const char* list : {"projects", "endpoints", "operations"}) page[list] = json::array();
+  for (const char* list : {"projects", "shards", "endpoints", "operations"}) page[list] = json::array();
   for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
@@ -156,6 +167,7 @@ Result<json> overview(const state::Cluster& cluster, const findings::Observation
                                 {"branches", std::ranges::count_if(tenant.timelines, &state::Branch::is_listed,
                                                                    &state::TimelineConfig::branch)},
                                 {"trouble", tenant.project.deleted ? "deleted" : tenant_problems[tenant.id].state}});
+    if (tenant.shards.size() > 1) add_shard_rows(config, tenant, observed.storage, page["shards"]);
     HELIUM_ASSIGN(const std::vector<control::Operation> open, control::open_operations(cluster, tenant.id));
     for (const control::Operation& each : open)
       page["operations"].push_back({{"id", each.id},
@@ -209,6 +221,9 @@ Status cluster_status(const state::Cluster& cluster) {
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});
+  print_overview_table(
+      page["shards"], {"SHARD", "PROJECT", "PAGESERVER", "SIZE", "UNFILTERED", "LAG", "STATUS", "WAITS BECAUSE"},
+      {"number", "project", "pageserver", "physical_bytes", "unfiltered_bytes", "lag_bytes", "state", "error"});
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});

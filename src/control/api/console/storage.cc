@@ -1,8 +1,9 @@
-// Handlers for the write history and the size of branches. They send requests only to the pageserver.
+// Handlers for the write history and the size of branches and shards. They send requests only to the pageserver.
 #include "control/api/call.h"
 #include "control/clients/storage_api.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/store/history_timelines.h"
+#include "control/clients/shard_overview.h"
 
 namespace helium::api {
 namespace {
@@ -75,6 +76,14 @@ json project_storage(Call& call) {
   return response;
 }
 
+json project_shards(Call& call) {
+  const state::TenantConfig& tenant = call.project();
+  json response{{"split_phase", enum_name(tenant.shard_map.phase)}, {"former_count", tenant.shard_map.former_count()}};
+  for (const clients::ShardOverview& each : clients::fetch_shard_overview(call.cluster.config, tenant))
+    response["shards"].push_back(each.public_fields());
+  return response;
+}
+
 }  // namespace
 
 Routes storage_routes() {
@@ -82,6 +91,7 @@ Routes storage_routes() {
   return {
       {"GET", "B/history", kRead, branch_history},
       {"GET", "P/storage", kRead, project_storage},
+      {"GET", "P/shards", kRead, project_shards},
   };
 }
 

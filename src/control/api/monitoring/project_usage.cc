@@ -19,8 +19,9 @@ struct ProjectUsage {
 
 Result<uint64_t> measure_stored_bytes(ObjectStore& store, const TenantId& tenant) {
   uint64_t bytes = 0;
+  // The id of each shard begins with that of its tenant.
   for (const char* prefix : {"tenants", "wal"}) {
-    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(fmt::format("{}/{}/", prefix, to_string(tenant))));
+    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(fmt::format("{}/{}", prefix, to_string(tenant))));
     for (const ObjectInfo& object : objects) bytes += object.size;
   }
   return bytes;
