@@ -14,6 +14,7 @@
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/operations/operation_store.h"
+#include "control/core/operations/split.h"
 #include "control/store/endpoint_records.h"
 #include "control/core/computes/replaced_primaries.h"
 
@@ -168,8 +169,17 @@ Result<http::Response> LeaderSimulation::deliver(const HostPort& server, std::st
   std::mt19937& random = link_random_.try_emplace(server, seed_ + 65537 * node + server.port).first->second;
   enum Fault { kLost, kLate, kNoResponse, kNone };
   const Fault fault = random() % 100 < fault_percent ? static_cast<Fault>(random() % kNone) : kNone;
+  daemons.nodes[node].has_missed_requests |= cut_off.contains(node) || fault != kNone;
   if (has_crashed_ || cut_off.contains(node) || fault == kLost) return fail(ErrorCode::kUnavailable, "no connection");
   if (bug_ == Bug::kEndHasNoEffect && body.contains(R"("action":"end")")) return http::Response{200, "{}\n"};
+  if (bug_ == Bug::kRoutesAreNotSent && body.contains("/v1/pageserver"))
+    return http::Response{200, node::encode_compute_reply(node::ComputeReply{.status = 200})};
+  if (bug_ == Bug::kCancelTakesNoEpoch && path.ends_with("/split/cancel")) {
+    falsely_canceled_ = {.epoch = parse_json(body)["epoch"].get<uint32_t>() + 1};
+    return fail(ErrorCode::kTimeout, "no response");
+  }
+  if (falsely_canceled_ && path.ends_with("/shards"))
+    return http::Response{200, json_text({{"map", *std::exchange(falsely_canceled_, std::nullopt)}})};
   if (no_store.contains(node) && path.ends_with("/attach"))
     return fail(ErrorCode::kTimeout, "the object store does not respond");
   const auto serve = [=, this, verb = std::string(method)] { return daemons.serve(server, verb, path, body); };
@@ -291,9 +301,14 @@ std::string LeaderSimulation::find_unsettled() {
   for (const state::TenantConfig& tenant : config.tenants) {
     if (const auto open = open_operations(*cluster, tenant.id).value(); !open.empty())
       return "an operation stays open: " + encode_operation(open[0]);
-    if (tenant.shards[0].moving_to || !daemons.tenants.contains(tenant.id) ||
-        daemons.tenants[tenant.id].pageserver != tenant.shards[0].pageserver)
-      return "a project is not on its pageserver";
+    if (const Split split = load_split(*cluster, tenant.id).value(); split.is_running() || tenant.is_splitting())
+      return "a split stays unfinished: " + json_text(split);
+    if (tenant.shard_map != daemons.shards[tenant.id].map) return "the state has an outdated shard map";
+    for (const ShardId& id : tenant.shard_ids()) {
+      const state::ShardConfig& shard = tenant.shards[id.number];
+      if (shard.moving_to || !daemons.claims.contains(id) || daemons.claims[id].pageserver != shard.pageserver)
+        return "a shard is not on its pageserver";
+    }
     for (const state::TimelineConfig& each : tenant.timelines) {
       if (!daemons.timelines.contains({tenant.id, each.id})) return "a timeline is lost";
       if (each.creation || (each.branch.is_closed && !each.branch.deleted)) return "a branch stays unfinished";
@@ -306,6 +321,9 @@ std::string LeaderSimulation::find_unsettled() {
   for (const auto& [node, host] : daemons.nodes) {
     for (const TenantTimelineId& id : host.wal)
       if (!config.find_timeline(id)) return "a safekeeper has a timeline that nobody knows";
+    for (const auto& [name, agent] : host.agents)
+      if (daemons.can_commit(agent) && agent.routed_shards != daemons.shards[agent.endpoint.tenant].map.count())
+        return name + " lacks the routes to some shards";
     for (const auto& [name, saved] : host.saved) {
       const std::optional<Assignment> assignment = load_assignment(*cluster, name).value();
       if (saved.is_ended) continue;
@@ -347,7 +365,7 @@ void LeaderSimulation::add_sleeping_projects(size_t count) {
       const uint64_t home = 2 + i % nodes, first_member = 2 + 3 * i % nodes;
       const std::vector members{first_member, first_member + 1, first_member + 2};
       state::TenantConfig& tenant = config.tenants.emplace_back({.id = random_id<TenantId>(), .shards = {{home}}});
-      daemons.tenants[tenant.id] = {home};
+      daemons.claims[tenant.id] = {home};
       controller::stage_secondary(*cluster, tenant.id, 2 + (i + 1) % nodes);
       for (int branch = 0; branch < 10; ++branch) {
         const TenantTimelineId id{tenant.id, random_id<TimelineId>()};

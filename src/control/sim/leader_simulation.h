@@ -16,7 +16,17 @@ namespace helium::control {
 
 class LeaderSimulation {
  public:
-  enum class Bug { kNone, kFenceHasNoEffect, kEndHasNoEffect, kCommitIsNotDurable, kNoResume, kNoController, kCount };
+  enum class Bug {
+    kNone,
+    kFenceHasNoEffect,
+    kEndHasNoEffect,
+    kCommitIsNotDurable,
+    kNoResume,
+    kNoController,
+    kRoutesAreNotSent,
+    kCancelTakesNoEpoch,
+    kCount
+  };
 
   explicit LeaderSimulation(uint32_t seed, size_t node_count = 4, Bug bug = Bug::kNone);
   ~LeaderSimulation();
@@ -72,6 +82,7 @@ class LeaderSimulation {
   Mutex mutex_;                                   // Serializes the requests that one task sends in parallel.
   std::map<HostPort, std::mt19937> link_random_;  // One for each daemon, so that their order does not matter.
   std::multimap<Time, std::function<void()>> late_requests_;
+  std::optional<ShardMap> falsely_canceled_;  // The next report of the map, with kCancelTakesNoEpoch.
   bool has_crashed_ = false;
   std::unique_ptr<Leader> leader_;
 };

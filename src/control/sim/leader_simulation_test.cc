@@ -56,10 +56,17 @@ struct SimulatedUser {
     if (status / 100 != 4) live_branches.erase(branch);
   }
 
+  void split(bool cancels) {
+    leader.call("POST", project + "/split", {{"shards", 2 * leader.state().find_tenant(tenant)->shards.size()}});
+    if (!cancels) return;
+    leader.run_for(std::chrono::seconds(leader.random_below(6)));
+    leader.call("DELETE", project + "/split");
+  }
+
   void send_random_request() {
     const auto pick = [&](const std::vector<std::string>& ids) { return ids[leader.random_below(ids.size())]; };
     const std::string branch = pick(branches), endpoint = pick(endpoints);
-    const size_t kind = leader.random_below(16);
+    const size_t kind = leader.random_below(18);
     if (kind < 3)
       create_branch(branch);
     else if (kind < 6)
@@ -70,6 +77,8 @@ struct SimulatedUser {
       leader.call("POST", project + "/branches/" + branch + "/recover");
     else if (kind < 12)
       leader.call("POST", project + "/endpoints/" + endpoint + pick({"/start", "/suspend", "/restart"}));
+    else if (kind < 14)
+      split(/*cancels=*/kind == 12);
     else
       leader.wake(endpoint);
   }
@@ -166,6 +175,19 @@ void crash_at_each_step(std::initializer_list<std::string> names) {
       {"project", [](SimulatedUser& user) { user.leader.call("POST", "projects", {{"project", json::object()}}); }},
       {"branch", [](SimulatedUser& user) { user.create_branch(user.branches[0]); }},
       {"restore", [](SimulatedUser& user) { user.restore(user.branches[1], user.branches[0]); }},
+      {"split",
+       [](SimulatedUser& user) {
+         user.split(/*cancels=*/false);
+         user.leader.run_for(10s);
+         EXPECT_TRUE(user.leader.crashes > 0 || user.leader.state().tenants.at(0).shards.size() == 2);
+       }},
+      {"cancel",
+       [](SimulatedUser& user) {
+         user.split(/*cancels=*/false);
+         const bool is_accepted = user.leader.call("DELETE", user.project + "/split")["status"] == 200;
+         user.leader.run_for(3s);
+         EXPECT_TRUE(!is_accepted || user.leader.state().tenants.at(0).shards.size() == 1);
+       }},
       {"purge",
        [](SimulatedUser& user) {
          user.remove(user.branches[1]);
@@ -199,6 +221,23 @@ void crash_at_each_step(std::initializer_list<std::string> names) {
 
 TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) { crash_at_each_step({"project", "branch", "restore"}); }
 TEST(LeaderModel, LongCrashAtAnyStepOfAPurgeOrAFailover) { crash_at_each_step({"purge", "failover"}); }
+TEST(LeaderModel, LongCrashAtAnyStepOfASplit) { crash_at_each_step({"split", "cancel"}); }
+
+TEST(LeaderModel, ASplitFinishesWithoutAnyOneNodeAndItsShardsSpreadAgain) {
+  for (const state::NodeId lost : {2u, 3u, 4u}) {
+    LeaderSimulation leader(1);
+    SimulatedUser user{leader};
+    ASSERT_EQ(leader.call("POST", user.project + "/split", {{"shards", 8}})["status"], 202);
+    leader.cut_off = {lost};
+    leader.run_for(30s);
+    EXPECT_EQ(leader.call("GET", user.project + "/split")["split"]["status"], "finished");
+    EXPECT_TRUE(leader.state().shards_at(lost).empty());
+    leader.cut_off.clear();
+    leader.run_for(75s);
+    EXPECT_EQ(leader.state().shards_at(lost).size(), 2u);
+    EXPECT_EQ(user.finish(), "");
+  }
+}
 
 std::atomic<uint64_t> sqlite_steps = 0;
 

@@ -10,6 +10,12 @@ namespace helium::control {
 
 using nlohmann::json;
 
+namespace {
+
+size_t count_routed_shards(const std::string& text) { return parse_json(text).at("shard_routes").at("shards").size(); }
+
+}  // namespace
+
 Error SimulatedDaemons::refuse(const std::string& what) {
   if (violation.empty()) violation = what;
   return {ErrorCode::kInternal, what};
@@ -26,8 +32,8 @@ http::Response SimulatedDaemons::serve(const HostPort& server, std::string_view 
   if (!body.empty()) call.body = parse_json(body);
   for (size_t i = 1; i < call.target.path.size(); ++i) {
     const std::string& segment = call.target.path[i];
-    const bool is_id = segment.size() == 32;
-    if (is_id && i == 2) call.id.tenant = parse_tenant_id(segment).value();
+    const bool is_id = segment.size() >= 32;
+    if (is_id && i == 2) call.id.tenant = (call.shard = parse_shard_id(segment).value()).tenant;
     if (is_id && i == 4) call.id.timeline = parse_timeline_id(segment).value();
     call.route += (i == 1 ? " " : "/") + (is_id ? "ID" : segment);
   }
@@ -42,7 +48,7 @@ Result<json> SimulatedDaemons::serve_pageserver(const Call& call) {
   if (route.starts_with("GET postgres/")) return json{{"platform", platforms.begin()->second}};
   if (route == "GET tenant") return json::array();  // It lists no problems.
   if (route == "POST tenant") {
-    tenants.try_emplace(parse_tenant_id(call.body.value("new_tenant_id", "")).value(), Claim{call.node});
+    claims.try_emplace(parse_tenant_id(call.body.value("new_tenant_id", "")).value(), Claim{call.node});
     return result;
   }
   if (route == "GET secondary") {
@@ -52,27 +58,59 @@ Result<json> SimulatedDaemons::serve_pageserver(const Call& call) {
   }
   if (route.ends_with("/secondary") || route.ends_with("/heat_map")) {
     std::set<std::string>& ids = route.ends_with("/secondary") ? host.secondaries : host.heat_maps;
-    ids.erase(to_string(call.id.tenant));
-    if (route.starts_with("PUT")) ids.insert(to_string(call.id.tenant));
+    ids.erase(to_string(call.shard));
+    if (route.starts_with("PUT")) ids.insert(to_string(call.shard));
     return result;
   }
-  Claim claim = tenants.contains(call.id.tenant) ? tenants[call.id.tenant] : Claim();
+  Claim claim = claims.contains(call.shard) ? claims[call.shard] : Claim();
   const bool is_owner = claim.pageserver == call.node;
   if (route == "GET tenant/ID/claim") return json{{"assignment", claim.assignment}, {"is_owner", is_owner}};
   if (route == "POST tenant/ID/forget" && is_owner) return fail(ErrorCode::kExists, "this pageserver owns the tenant");
   if (route == "POST tenant/ID/forget") return result;
-  if (route == "POST tenant/ID/attach" && claim.pageserver != 0) {
+  const bool is_listed = claims.contains(call.id.tenant) && shards[call.id.tenant].map.lists(call.shard);
+  if (route == "DELETE tenant/ID" && call.shard.number != 0 && is_listed)
+    return fail(refuse("a shard is deleted although the map lists it"));
+  if (route == "POST tenant/ID/attach" && is_listed) {
     if (call.body["assignment"] < claim.assignment) return fail(ErrorCode::kExists, "the order is outdated");
-    tenants[call.id.tenant] = {call.node, call.body["assignment"]};
+    claims[call.shard] = {call.node, call.body["assignment"]};
     return result;
   }
   if (claim.pageserver == 0) return fail(ErrorCode::kNotFound, "there is no such tenant");
   if (!is_owner) return fail(ErrorCode::kUnavailable, "another pageserver owns the tenant");
   if (route.ends_with("/config") || route.ends_with("/upload")) return result;
+  if (route.ends_with("/shards") || route.contains("/split")) return serve_split(call);
   if (route != "DELETE tenant/ID") return serve_timeline(call);
-  tenants.erase(call.id.tenant);
+  std::erase_if(claims, [&](const auto& each) { return each.first.tenant == call.id.tenant; });
   std::erase_if(timelines, [&](const auto& each) { return each.first.tenant == call.id.tenant; });
   return result;
+}
+
+Result<json> SimulatedDaemons::serve_split(const Call& call) {
+  using enum SplitPhase;
+  const TenantId& tenant = call.id.tenant;
+  auto& [map, polls_until_ready] = shards[tenant];
+  bool is_ready = map.phase == kCopying && --polls_until_ready <= 0;
+  for (uint32_t number = 0; number < map.count(); ++number) is_ready &= claims.contains(map.shard(tenant, number));
+  const std::string& order = call.target.path.back();
+  if (order == "shards") return json{{"map", map}, {"is_ready", is_ready}};
+  if (call.body["epoch"] != map.epoch) return fail(ErrorCode::kExists, "the map has another epoch");
+  if (map.phase != (order == "split" ? kNone : order == "finish" ? kSwitching : kCopying))
+    return fail(refuse("an order does not fit the phase of the split: " + order));
+  if (order == "commit" && !is_ready) return fail(ErrorCode::kUnavailable, "the new shards are not ready");
+  ++map.epoch;
+  polls_until_ready = 10;
+  if (order == "split") map.splits.resize(call.body["shards"], map.epoch);
+  if (order == "cancel") map.splits.resize(map.former_count());
+  map.phase = order == "split" ? kCopying : order == "commit" ? kSwitching : kNone;
+  std::erase_if(claims, [&](const auto& each) { return each.first.tenant == tenant && !map.lists(each.first); });
+  for (const auto& [id, host] : nodes) {
+    for (const auto& [name, agent] : host.agents) {
+      if (order == "finish" && !host.has_missed_requests && agent.endpoint.tenant == tenant && can_commit(agent) &&
+          agent.routed_shards != map.count())
+        return fail(refuse("a split finishes before a compute has its routes"));
+    }
+  }
+  return json{{"map", map}};
 }
 
 Result<json> SimulatedDaemons::serve_timeline(Call call) {
@@ -180,7 +218,8 @@ void SimulatedDaemons::perform(Node& host, const node::ComputeOrder& order, cons
       host.token_digests[order.name] = auth::token_digest(auth::decode_credentials(order.credentials).value().token);
     if (step.kind == kSignal || step.kind == kKill) host.agents.erase(order.name);
     if (step.kind != kLaunch) continue;
-    const Agent agent{state::decode_endpoint(step.saved.registration).value(), step.saved.start_number};
+    const Agent agent{state::decode_endpoint(step.saved.registration).value(), step.saved.start_number,
+                      count_routed_shards(step.saved.registration)};
     const auto timeline = timelines.find({agent.endpoint.tenant, agent.endpoint.timeline});
     if (timeline == timelines.end() || timeline->second.elected_start > agent.start_number) continue;
     timeline->second.elected_start = agent.start_number;
@@ -218,6 +257,12 @@ Result<node::ComputeReply> SimulatedDaemons::serve_order(Node& host, const node:
     case kCall:
       if (!has_agent)
         return fail(order.action == kWait ? ErrorCode::kInternal : ErrorCode::kUnavailable, "the agent has exited");
+      if (order.path == "/v1/pageserver") {
+        Agent& agent = host.agents[order.name];
+        agent.routed_shards = std::max(agent.routed_shards, count_routed_shards(order.body));
+        if (can_commit(agent) && agent.routed_shards > shards[agent.endpoint.tenant].map.serving_count())
+          return fail(refuse("a compute reads from the shards of a split that is not committed"));
+      }
       reply.data = R"({"lsn": "0/1", "roles": [], "databases": []})";
       return reply;
     default:

@@ -28,9 +28,15 @@ struct SimulatedDaemons {
   struct Agent {
     Endpoint endpoint;
     uint64_t start_number = 0;
+    size_t routed_shards = 1;
+  };
+  struct Shards {
+    ShardMap map;
+    int polls_until_ready = 0;
   };
   struct Node {
     uint64_t boots = 0;
+    bool has_missed_requests = false;  // Its agents may then get new routes late.
     std::map<std::string, node::SavedAssignment> saved;
     std::map<std::string, std::string> token_digests;
     std::map<std::string, Agent> agents;
@@ -45,7 +51,8 @@ struct SimulatedDaemons {
   void wake(Node& host, const std::string& name);
   bool can_commit(const Agent& agent) const;
 
-  std::map<TenantId, Claim> tenants;
+  std::map<ShardId, Claim> claims;
+  std::map<TenantId, Shards> shards;
   std::map<TenantTimelineId, Timeline> timelines;
   std::map<state::NodeId, Node> nodes;
   std::map<int, std::string> platforms;
@@ -56,10 +63,12 @@ struct SimulatedDaemons {
     uint64_t node = 0;
     std::string route;  // For example "GET tenant/ID/timeline/ID".
     TenantTimelineId id{};
+    ShardId shard{};
     http::Target target{};
     nlohmann::json body{};
   };
   Result<nlohmann::json> serve_pageserver(const Call& call);
+  Result<nlohmann::json> serve_split(const Call& call);
   Result<nlohmann::json> serve_timeline(Call call);
   Result<nlohmann::json> serve_safekeeper(const Call& call);
   nlohmann::json describe_wal(const Node& host, const TenantTimelineId& id) const;

@@ -10,17 +10,18 @@ import json
 import re
 import shutil
 
-from harness.cluster import PORTS_PER_CLUSTER, Cluster, free_port_block, http
+from harness.cluster import PORTS_PER_CLUSTER, SHARDS, Cluster, free_port_block, http
 
 RUNNING_ENDPOINTS = 3
 SAVED_STATES_PER_BRANCH = 4
 MAX_BRANCHES = 14
 MAX_DATABASES = 3
+MAX_SHARDS = 8
 SETTINGS = {"autovacuum": "off", "shared_buffers": "16MB", "max_wal_size": "64MB"}
 
 
 class StormCluster(Cluster):
-    """Has two pageservers. The name "pageserver" and the harness's HTTP calls mean the one that owns the tenant."""
+    """Has two pageservers. The name "pageserver" and the harness's HTTP calls mean the one that owns shard 0."""
 
     owner = 1
 
@@ -37,7 +38,7 @@ class StormCluster(Cluster):
         return http(method, self.pageserver_http + self.owner - 1, path, body, **options)
 
     def migrate(self):
-        self.helium("tenant", "migrate", self.tenant_id, "--to", str(3 - self.owner))
+        self.helium("tenant", "migrate", self.tenant_id, "--shard", "0", "--to", str(3 - self.owner))
         self.owner = 3 - self.owner
 
 
@@ -72,12 +73,14 @@ class Storm:
         self.spare_ports = []
         self.name_count = 0
         self.versions = 0
+        self.shards = SHARDS
+        cluster.helium("config", "set", "stripe-blocks", "2")
         self.weights = {
             self.write: 30, self.change_tables: 6, self.vacuum: 4, self.use_sequence: 10, self.copy_database: 6,
             self.checkpoint: 10, self.save_state: 8, self.create_branch: 8, self.restore: 4, self.reset: 3, self.promote: 4,
             self.delete_branch: 2, self.compact: 8, self.collect_garbage: 4, self.migrate: 3, self.kill: 12,
             self.lose_compute: 4, self.lose_pageserver_disk: 3, self.lose_safekeeper_disk: 1,
-            self.crash_with_child_ahead: 6,
+            self.crash_with_child_ahead: 6, self.split: 2,
         }
         self.drawn = collections.Counter()
 
@@ -294,8 +297,28 @@ class Storm:
         return "garbage collection with a retention period of zero"
 
     def migrate(self, _branch):
+        if shard := self.rng.choice((0, self.rng.randrange(self.shards))):
+            target = self.rng.choice("12")
+            self.cluster.helium("tenant", "migrate", self.cluster.tenant_id, "--shard", str(shard), "--to", target)
+            return f"(shard {shard} moves to pageserver {target})"
         self.cluster.migrate()
-        return f"(the tenant moves to pageserver {self.cluster.owner})"
+        return f"(shard 0 moves to pageserver {self.cluster.owner})"
+
+    def split(self, branch):
+        """Takes another step while the shards double. A cancellation may come too late."""
+        if self.shards >= MAX_SHARDS:
+            return self.migrate(branch)
+        command, count = ("project", "split", self.cluster.tenant_id), 2 * self.shards
+        self.cluster.wait_for_attach()
+        self.cluster.helium(*command, "--shards", str(count), "--no-wait")
+        meanwhile = self.rng.choice((self.write, self.create_branch, self.delete_branch, self.kill, self.collect_garbage))(branch)
+        if self.rng.random() < 0.3 and self.cluster.run(*command, "--cancel", check=False).returncode == 0:
+            return f"a split is canceled after: {meanwhile}"
+        result = self.cluster.run(*command, "--shards", str(count), check=False, timeout=600)
+        assert f"has {count} shards" in result.stdout + result.stderr, result
+        self.shards = count
+        self.check_from_storage(self.rng.choice(self.branches))
+        return f"a split into {count} shards during: {meanwhile}"
 
     # --- Faults
 
