@@ -74,7 +74,7 @@ Status check_postgres_defaults(const state::ClusterConfig& planned) {
   trial.config = planned;
   for (const int version : versions) {
     const state::TimelineConfig timeline{.id = random_id<TimelineId>(), .pg_version = version};
-    trial.config.tenants = {{random_id<TenantId>(), {timeline}, planned.pageservers.front().id}};
+    trial.config.tenants = {{random_id<TenantId>(), {timeline}, {{planned.pageservers.front().id}}}};
     state::Endpoint sample{.name = "sample", .tenant = trial.config.tenants.front().id};
     sample.set_branch(timeline);
     if (Status checked = control::check_endpoint_settings(trial, sample); !checked)

@@ -162,6 +162,7 @@ Status catch_up_with_sources(const state::ClusterConfig& config, const state::Te
     if (timeline.creation ||
         (target_ends.contains(timeline.id) && target_ends[timeline.id] >= source_ends[timeline.id]))
       continue;
+    if (id.number != 0 && !source_ends.contains(timeline.id)) continue;  // Shard 0 may not have sent it yet.
     if (all_responded && !source_ends.contains(timeline.id)) {
       print_progress("branch '{}' is broken, and was already broken before the migration", timeline.branch_name);
       continue;
@@ -280,8 +281,8 @@ Status drop_shard_at(state::Cluster& cluster, const ShardId& id, uint64_t pagese
   // ownership, and then retry the drop.
   if (!dropped && dropped.error().code == ErrorCode::kExists && check_fully_uploaded(cluster.config, pageserver, id)) {
     print_progress(
-        "pageserver {} attached shard {} after that migration was canceled; attaching it to pageserver {} again ...",
-        pageserver, to_string(id), shard.pageserver);
+        "pageserver {} attached {} after that migration was canceled; attaching it to pageserver {} again ...",
+        pageserver, cluster.config.shard_name(id), shard.pageserver);
     const Status attached = clients::attach_shard(cluster, id, shard.pageserver);
     dropped = attached ? drop() : fail(attached.error());
   }
