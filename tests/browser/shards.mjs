@@ -22,7 +22,9 @@ try {
   const { shards } = await api('GET', `projects/${project.id}/shards`);
   shards[2].state = 'copied';
   shards[3].state = 'copying';
-  await user.page.route('**/shards', (route) => route.fulfill({ json: { split_phase: 'copying', former_count: 2, shards } }));
+  await user.page.route('**/shards', (route) =>
+    route.fulfill({ json: { split_phase: 'copying', former_count: 2, shards } }),
+  );
   await check('split', '1 of 2');
   assert.deepEqual(user.problems, []);
 } finally {

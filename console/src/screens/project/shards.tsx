@@ -35,7 +35,10 @@ export function Shards() {
   return (
     <Card title="Shards" description="Each shard stores a part of every table, and queries read from all of them.">
       {data.split_phase !== 'none' && (
-        <ProgressLine title={`Splitting into ${data.shards.length} shards`} progress={splitProgress(data)} />
+        <ProgressLine
+          title={`Splitting into ${data.shards.length} shards`}
+          progress={{ phase: data.split_phase, ...splitProgress(data) }}
+        />
       )}
       <List
         items={data.shards}
