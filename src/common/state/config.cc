@@ -120,6 +120,8 @@ Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
   for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget, pageserver.job_budget}) {
     if (!budget.empty()) HELIUM_TRY(parse_size(budget));
   }
+  if (parse_size(pageserver.memory_budget) == uint64_t{0})
+    return fail(ErrorCode::kInvalid, "--memory-budget must not be 0", "Give a size such as 4GB, or leave it out.");
   if (!pageserver.disk_budget.empty() && object_store == "none")
     return fail(ErrorCode::kInvalid, "--disk-budget requires an object store, to which layers can be evicted");
   pageserver.id = ++last_pageserver_id;

@@ -68,6 +68,7 @@ TEST(Config, AnOlderFormatIsRefusedAndIsNotDamage) {
 
 TEST(Config, NewPageserverGetsANewIdAndHasTheFewestTenants) {
   ClusterConfig config = sample();
+  EXPECT_FALSE(config.add_pageserver({.memory_budget = "0"}));
   ASSERT_TRUE(config.add_pageserver({}));
   EXPECT_THAT(config.pageservers_by_shard_count(), testing::ElementsAre(1, 5, 3));
 }
