@@ -65,6 +65,13 @@ Lsn OtherShards::uploaded_lsn(const TimelineId& timeline) const {
   return lowest;
 }
 
+bool OtherShards::can_serve(const TimelineId& timeline) const {
+  const MutexLock lock(mutex_);
+  for (uint32_t number = 1; map_ && number < map_->serving_count(); ++number)
+    if (!state_of(number, timeline).applied) return false;
+  return map_.has_value();
+}
+
 std::optional<ShardUpdate> OtherShards::next_update(const ShardId& id, Timelines timelines,
                                                     const std::function<bool(const TimelineId&)>& is_deleted,
                                                     Urgency urgency, Time now) {

@@ -40,9 +40,11 @@ class OtherShards {
   // report is missing, and Lsn::max() if there is no other shard.
   Lsn uploaded_lsn(const TimelineId& timeline) const;
 
+  bool can_serve(const TimelineId& timeline) const;  // Returns true if each shard that computes use has it.
+
   enum class Urgency {
     kWhenDue,    // A shard that makes no progress is polled less and less often.
-    kIfHealthy,  // A shard whose last update has failed is left out, because it may hang.
+    kIfHealthy,  // Leaves out the shards that are being copied, or whose last update has failed.
     kAlways,
   };
   // Returns the next update for a shard, without its generation, or nothing if none is needed. Each update must be

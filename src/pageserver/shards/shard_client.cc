@@ -1,11 +1,13 @@
 #include "pageserver/shards/shard_client.h"
 
 #include <fmt/format.h>
+#include <future>
 
 #include "common/http/client.h"
 #include "common/wire/json_reader.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/format.h"
+#include "common/base/threads/thread.h"
 
 namespace helium::pageserver {
 
@@ -17,12 +19,28 @@ Result<nlohmann::json> call_shard_at(const std::string& address, const ShardId& 
   return wire::parse_json_object(body);
 }
 
+// A pageserver that hangs would hold a long call until its timeout, although the shard has failed over.
+Result<nlohmann::json> ShardClient::send(const std::string& address, const ShardId& shard, const ShardCall& call) {
+  if (call.timeout <= ShardCall().timeout) return transport_(address, shard, call);
+  const auto task =
+      std::make_shared<std::packaged_task<Result<nlohmann::json>()>>(std::bind_front(transport_, address, shard, call));
+  std::future<Result<nlohmann::json>> response = task->get_future();
+  HELIUM_ASSIGN(std::thread thread, start_thread([task] { (*task)(); }));
+  thread.detach();
+  while (response.wait_for(std::chrono::seconds(2)) != std::future_status::ready) {
+    const Result<layer::Claim> claim = layer::RemoteTenant(store_, shard).newest_claim();
+    if (claim ? claim->address != address : claim.error().code == ErrorCode::kCanceled)
+      return fail(ErrorCode::kUnavailable, "its pageserver has changed");
+  }
+  return response.get();
+}
+
 Result<nlohmann::json> ShardClient::call(const ShardId& shard, const ShardCall& call) {
   MutexLock lock(mutex_);
   const std::string known = addresses_[shard];
   lock.unlock();
   Result<nlohmann::json> response =
-      known.empty() ? fail(ErrorCode::kUnavailable, "no pageserver has attached it") : transport_(known, shard, call);
+      known.empty() ? fail(ErrorCode::kUnavailable, "no pageserver has attached it") : send(known, shard, call);
   if (response) return response;
   const Result<layer::Claim> claim = layer::RemoteTenant(store_, shard).newest_claim();
   if (!claim && known.empty()) response = fail(ErrorCode::kUnavailable, claim.error().message);
@@ -30,7 +48,7 @@ Result<nlohmann::json> ShardClient::call(const ShardId& shard, const ShardCall& 
     lock.lock();
     addresses_[shard] = claim->address;
     lock.unlock();
-    response = transport_(claim->address, shard, call);
+    response = send(claim->address, shard, call);
     if (response) return response;
   }
   Error error = std::move(response).error();

@@ -34,6 +34,8 @@ class ShardClient {
   Status delete_shards(const TenantId& tenant, const std::function<bool(const ShardId&)>& is_obsolete);
 
  private:
+  Result<nlohmann::json> send(const std::string& address, const ShardId& shard, const ShardCall& call);
+
   const std::shared_ptr<ObjectStore> store_;
   const ShardTransport transport_;
   Mutex mutex_;

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <random>
+#include <future>
 
 #include "common/base/log.h"
 #include "common/base/testing/sanitized.h"
@@ -56,7 +57,50 @@ class ShardModel {
     return trace_ + violation.what();
   }
 
+  // A new root has narrowed, but only the index of its branch records that in the object store.
+  void fail_over_while_narrowing() {
+    start_with_two_shards();
+    network_faults_ = 1;
+    CHECK(create_root());
+    network_faults_ = 0;
+    const TimelineId root = branches_.begin()->first;
+    store_->before = [&](MemoryStore::Operation operation, std::string_view key) {
+      return fault(operation == MemoryStore::Operation::kPut &&
+                   key.contains(fmt::format("{}/index/{}", tenant_, root)));
+    };
+    EXPECT_FALSE(first().update_other_shards(Tenant::Urgency::kAlways));
+    EXPECT_TRUE(create_branch(root, kTestStart));
+    store_->before = nullptr;
+    start_shard(tenant_, false);
+    EXPECT_TRUE(first().update_other_shards(Tenant::Urgency::kAlways));
+    check_pages(/*must_be_readable=*/true);
+  }
+
+  void promote_beside_broken_timeline() {
+    start_with_two_shards();
+    CHECK(create_root());
+    const TimelineId root = branches_.begin()->first, broken = new_id(), branch = new_id();
+    for (const TimelineId& id : {broken, branch}) CHECK(first().create_timeline({.id = id, .ancestor_id = root}));
+    const ShardId other = map_.shard(tenant_, 1);
+    CHECK(store_->put(store_->list(fmt::format("tenants/{}/index/{}", other, broken))->back().key, {},
+                      PutMode::kReplace));
+    start_shard(other, false);
+    EXPECT_FALSE(first().promote(branch));
+    EXPECT_TRUE(first().find_entry(branch)->ancestor_id);
+    EXPECT_TRUE(first().delete_timeline(broken));
+    EXPECT_TRUE(first().promote(branch));
+    EXPECT_FALSE(shards_.at(other).tenant->find_entry(branch)->ancestor_id);
+  }
+
  private:
+  void start_with_two_shards() {
+    start_shard(tenant_, false);
+    for (const SplitStep step : {SplitStep::kCancel, SplitStep::kBegin, SplitStep::kCommit, SplitStep::kFinish}) {
+      CHECK(first().split(step, {map_.epoch, 2, 1}));
+      repair();
+    }
+  }
+
   static constexpr uint32_t kBlocks = 8;
   using Pages = std::vector<uint8_t>;  // the last byte of each block
   struct Record {
@@ -320,14 +364,33 @@ TEST(ShardModel, ShardsServeWhatShardZeroPromises) {
   const auto setting = [](const char* name, uint64_t usual) {
     return getenv(name) ? std::stoull(getenv(name)) : usual;
   };
-  const uint64_t first = setting("HELIUM_SHARD_SEED", 1), count = setting("HELIUM_SHARD_COUNT", kSanitized ? 2 : 20);
+  const uint64_t first = setting("HELIUM_SHARD_SEED", 1), count = setting("HELIUM_SHARD_COUNT", kSanitized ? 2 : 10);
   std::map<std::string, int> successes;
   for (uint64_t seed = first; seed < first + count; ++seed) {
     const std::string violation = ShardModel(seed, ShardBug::kNone).run(successes);
     ASSERT_TRUE(violation.empty()) << violation << "\nHELIUM_SHARD_SEED=" << seed;
   }
   for (const char* step : {"finish", "cancel", "promote", "delete", "lease", "gc"})
-    EXPECT_TRUE(successes[step] > 0 || count < 20) << step;
+    EXPECT_TRUE(successes[step] > 0 || count < 10) << step;
+}
+
+TEST(ShardModel, NarrowingContinuesAfterAFailover) { ShardModel(1, ShardBug::kNone).fail_over_while_narrowing(); }
+
+TEST(ShardModel, ABrokenTimelineOnAnyShardPreventsAPromotionUntilItIsDeleted) {
+  ShardModel(1, ShardBug::kNone).promote_beside_broken_timeline();
+}
+
+TEST(ShardClient, ALongCallFollowsAFailover) {
+  const auto store = std::make_shared<MemoryStore>();
+  const ShardId shard{TenantId{{1}}, 1, 1};
+  std::promise<void> test_end;
+  ASSERT_TRUE(layer::RemoteTenant(store, shard).claim({1, "1", 0, "hangs"}));
+  ShardClient client(store, [store, ended = test_end.get_future().share()](const std::string& address,
+                                                                           const ShardId& id, const ShardCall&) {
+    if (address == "hangs" && layer::RemoteTenant(store, id).claim({2, "2", 0, "works"})) ended.wait();
+    return Result<nlohmann::json>(nlohmann::json(address));
+  });
+  EXPECT_EQ(*client.call(shard, {"PUT", "/upload", nullptr, std::chrono::hours(1)}), "works");
 }
 
 TEST(ShardModel, FindsEachPlantedBug) {

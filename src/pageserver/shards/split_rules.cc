@@ -30,7 +30,8 @@ Result<ShardMap> map_after_step(const ShardMap& map, SplitStep step, const Split
   if (map.epoch != request.epoch)
     return fail(ErrorCode::kExists, fmt::format("the shard map has epoch {}, not {}", map.epoch, request.epoch),
                 "Read it again.");
-  if (map.phase != before)
+  // Without a split, a cancellation uses up the epoch, which a request to begin one could still take.
+  if (map.phase != before && !(step == SplitStep::kCancel && map.phase == kNone))
     return fail(ErrorCode::kInvalid, map.phase == kNone      ? "no split is running"
                                      : map.phase == kCopying ? "a split is running and is not committed yet"
                                                              : "the split is already committed");

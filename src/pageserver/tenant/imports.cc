@@ -126,6 +126,7 @@ Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> upload
   const auto work = [this, id, tenant, request, self = added.get()] {
     self->outcome = self->backup ? self->backup->run(tenants_, id, self->progress) : tenant->import_timeline(request);
     self->upload.reset();
+    if (self->outcome) tenant->wait_until_copied(id.timeline, self->progress.canceled);
     self->has_ended = true;
   };
   HELIUM_ASSIGN(added->thread, start_thread(work));

@@ -54,6 +54,9 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                                                  id));
   std::vector<std::shared_ptr<void>> history_pins;
   for (const TimelineEntry& entry : checked) history_pins.push_back(entry.timeline->pin_history());
+  // Shard 0 must keep the WAL even if it restarts meanwhile.
+  if (id_.number != 0)
+    for (const TimelineEntry& entry : checked) history_pins.push_back(withhold_from_shards(entry.id.timeline));
   HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), checked));
   for (const TimelineEntry& entry : checked)
     if (has_own_wal(*entry.timeline))

@@ -5,6 +5,7 @@
 #include "common/base/threads/for_each.h"
 #include "pageserver/format.h"
 #include "pageserver/tenant/tenant.h"
+#include <thread>
 
 namespace helium::pageserver {
 namespace {
@@ -81,6 +82,11 @@ std::shared_ptr<void> Tenant::withhold_from_shards(const TimelineId& id) {
   return handle;
 }
 
+bool Tenant::is_withheld(const TimelineId& id) const {
+  const MutexLock lock(mutex_);
+  return withheld_.contains(id) && !withheld_.at(id).expired();
+}
+
 Tenant::TreeDescription Tenant::describe_tree() const {
   TreeDescription tree;
   std::map<TimelineId, size_t> positions;
@@ -91,10 +97,7 @@ Tenant::TreeDescription Tenant::describe_tree() const {
         root.early_branches.push_back(to_string(member.id));
     }
     const Result<TimelineEntry> entry = find_entry(member.id);
-    MutexLock lock(mutex_);
-    if (!entry || (withheld_.contains(member.id) && !withheld_.at(member.id).expired()))
-      continue;  // It is being created.
-    lock.unlock();
+    if (!entry || is_withheld(member.id)) continue;  // It is being created.
     if (!entry->timeline) {
       tree.completeness =
           fail(ErrorCode::kInvalid, fmt::format("timeline {} is broken: {}", member.id, entry->broken_reason),
@@ -137,8 +140,8 @@ Status Tenant::update_shard(const ShardId& shard, Urgency urgency, std::optional
   update->generation = generation();
   update->address = options_.address;
   update->next_promotion = next_promotion;
-  const Result<ShardReport> report =
-      decode_shard_report(shard_client_.call(shard, {"POST", "/update", *update, kShardUpdateTimeout}));
+  const Result<ShardReport> report = decode_shard_report(shard_client_.call(
+      shard, {"POST", "/update", *update, next_promotion ? std::chrono::hours(6) : kShardUpdateTimeout}));
   other_shards_->on_response(shard, *update, report, Clock::now());
   return report ? Status() : fail(ErrorCode::kUnavailable, report.error().message, "Try again later.");
 }
@@ -162,7 +165,11 @@ Result<bool> Tenant::narrow_copied_trees(const ShardMap& map) {
       HELIUM_TRY(timeline->store()->narrow(striping));
   }
   if (options_.shard_bug != ShardBug::kNarrowsBeforeCopies)
-    std::erase_if(trees, [&](const auto& tree) { return !other_shards_->check_in_step(tree.second); });
+    std::erase_if(trees, [&](const auto& tree) {  // After a failover, only the index of a branch may show that the tree
+                                                  // has already narrowed.
+      const auto root = find(tree.first);
+      return !(root && (*root)->shard_count() == striping.count) && !other_shards_->check_in_step(tree.second);
+    });
   for (const auto& [root_id, tree] : trees) {
     HELIUM_ASSIGN(const auto root, find(root_id));
     HELIUM_TRY(root->store()->narrow(striping));
@@ -177,7 +184,8 @@ Status Tenant::update_other_shards(Urgency urgency, std::optional<TimelineId> ne
   Status updated;
   for (bool is_needed = map.count() > 1; is_needed;) {
     updated = for_other_shards(
-        map.count(), [&](uint32_t number) { return update_shard(map.shard(id(), number), urgency, next_promotion); });
+        urgency == Urgency::kIfHealthy ? map.serving_count() : map.count(),
+        [&](uint32_t number) { return update_shard(map.shard(id(), number), urgency, next_promotion); });
     HELIUM_ASSIGN(is_needed, narrow_copied_trees(map));
   }
   return updated;
@@ -200,6 +208,13 @@ Status Tenant::bring_shards_in_step(std::optional<TimelineId> next_promotion) {
   });
   for (TimelineUpdate& each : tree.timelines) each.description.shard_count = map.count();
   return other_shards_->check_in_step(tree.timelines);
+}
+
+void Tenant::wait_until_copied(const TimelineId& root, const std::atomic<bool>& canceled) {
+  for (; !canceled && check_active() && find(root); std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    (void)update_other_shards(Urgency::kWhenDue);
+    if (other_shards_->can_serve(root)) return;
+  }
 }
 
 Status Tenant::upload_unknown_indexes() {

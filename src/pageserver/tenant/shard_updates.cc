@@ -120,6 +120,7 @@ Status Tenant::apply_promotion(const ShardUpdate& update) {
 }
 
 Status Tenant::upload_inherited_data(const TimelineId& id) {
+  for (const TimelineEntry& entry : timelines()) HELIUM_TRY(find(entry.id.timeline));  // None may be broken.
   HELIUM_ASSIGN(const auto branch, find(id));
   for (const auto deadline = Clock::now() + kTimePerUpdate; !branch->has_inherited_data();
        std::this_thread::sleep_for(std::chrono::milliseconds(10)))
@@ -150,12 +151,13 @@ Result<ShardReport> Tenant::apply_update(const ShardUpdate& update) {
   last_update_ = {update.generation, update.sequence};
   // A former owner would report on a shard that computes no longer use.
   if (update.wants_all_timelines || update.next_promotion) HELIUM_TRY(stores_.remote()->confirm_ownership());
-  HELIUM_TRY(apply_promotion(update));
+  // The deletions below run even after an error, because a broken timeline prevents a promotion.
+  const Status promoted = apply_promotion(update);
 
   std::map<TimelineId, Status> results;
   const auto deadline = Clock::now() + kTimePerUpdate;
   for (const TimelineUpdate& each : update.timelines)
-    results[each.description.id] = apply_timeline(each, update.map, deadline);
+    if (promoted) results[each.description.id] = apply_timeline(each, update.map, deadline);
   std::vector<TimelineId> deleted;
   for (const std::string& text : update.deleted) deleted.push_back(parse_timeline_id(text).value_or(TimelineId()));
   const auto try_delete = [&](const TimelineId& id) {
@@ -163,6 +165,7 @@ Result<ShardReport> Tenant::apply_update(const ShardUpdate& update) {
     return (status || status.error().code == ErrorCode::kNotFound) && results.erase(id) > 0;
   };
   while (std::erase_if(deleted, try_delete) > 0) continue;  // Each round frees the ancestors for the next one.
+  HELIUM_TRY(promoted);
   if (update.next_promotion) HELIUM_TRY(upload_inherited_data(*update.next_promotion));
 
   if (update.wants_all_timelines)
@@ -171,6 +174,7 @@ Result<ShardReport> Tenant::apply_update(const ShardUpdate& update) {
   for (const auto& [id, status] : results) {
     const Result<TimelineEntry> entry = find_entry(id);
     report.timelines.push_back(entry ? entry->report() : TimelineReport{.id = id, .error = entry.error().message});
+    if (is_withheld(id)) report.timelines.back().uploaded_lsn = Lsn();
     if (!status) report.timelines.back().error = status.error().message;
   }
   HELIUM_TRY(check_active());

@@ -469,7 +469,8 @@ Status Tenant::promote(const TimelineId& id) {
   if (const auto unfinished = stores_.first_unfinished_promotion()) HELIUM_TRY(promote_here(*unfinished, std::nullopt));
   if (options_.shard_bug != ShardBug::kPromotesWithoutPreparation) HELIUM_TRY(bring_shards_in_step(id));
   HELIUM_TRY(promote_here(id, std::nullopt));
-  return bring_shards_in_step();
+  (void)update_other_shards(Urgency::kAlways);  // A shard serves the same pages until it has followed.
+  return {};
 }
 
 Status Tenant::promote_here(const TimelineId& id, const layer::TenantStore::Choices& choices) {

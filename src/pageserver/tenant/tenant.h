@@ -213,7 +213,9 @@ class Tenant {
   using Urgency = OtherShards::Urgency;
   Status update_other_shards(Urgency urgency, std::optional<TimelineId> next_promotion = std::nullopt);
   Status delete_discarded_shards();  // Deletes the new shards of canceled splits.
-  // The other shards do not learn of a new root for as long as the returned handle exists.
+  // Waits until a compute can start on a new root. Returns early if the root or the tenant goes away.
+  void wait_until_copied(const TimelineId& root, const std::atomic<bool>& canceled);
+  // While the handle exists, shard 0 does not describe the timeline, and another shard reports no upload of it.
   std::shared_ptr<void> withhold_from_shards(const TimelineId& id);
   Result<ShardReport> apply_update(const ShardUpdate& update);
 
@@ -224,6 +226,7 @@ class Tenant {
     Status completeness;                    // An error if a timeline is left out.
   };
   TreeDescription describe_tree() const;
+  bool is_withheld(const TimelineId& id) const;
   Status for_other_shards(uint32_t count, const std::function<Status(uint32_t)>& work) const;
   Status update_shard(const ShardId& shard, Urgency urgency, std::optional<TimelineId> next_promotion);
   Result<bool> narrow_copied_trees(const ShardMap& map);
