@@ -25,6 +25,7 @@
 #include "pageserver/layer/files/version_cache.h"
 #include "pageserver/recovery/check_command.h"
 #include "pageserver/server/api.h"
+#include "pageserver/server/api_shard_routes.h"
 #include "pageserver/tenant/imports.h"
 #include "pageserver/server/page_service_server.h"
 #include "pageserver/tenant/reserving_disk.h"
@@ -168,6 +169,7 @@ Result<int> run(Arguments arguments) {
   http::Server http(metrics->registry());
   add_routes(http, *tenants, verifications, arguments.id);
   add_import_routes(http, imports);
+  serve_shard_routes(http, *tenants, listen_pg);
   HELIUM_TRY(http.start(listen_http));
 
   log::info("pageserver started", {{"id", arguments.id},

@@ -69,16 +69,26 @@ ExportReader::ExportReader(ExportSource source, const std::atomic<bool>& interru
 template <typename Value>
 Result<Value> ExportReader::await(std::future<Result<Value>> response) {
   constexpr auto kPollInterval = std::chrono::milliseconds(100);
-  for (auto waited = kPollInterval; waited < kResponseTimeout; waited += kPollInterval) {
+  const Clock::time_point deadline = Clock::now() + kResponseTimeout;
+  for (auto waited = kPollInterval; Clock::now() < deadline; waited += kPollInterval) {
     if (interrupted_) return fail(ErrorCode::kCanceled, "the export was interrupted");
     renew_lease_if_due();
     if (response.wait_for(kPollInterval) == std::future_status::ready) return response.get();
+    if (waited % std::chrono::seconds(1) == waited.zero()) reload_routes();
     if (waited == std::chrono::seconds(5)) print_to(stderr, "Waiting for the pageserver ...\n");
   }
   const auto oldest = client_.oldest_outstanding();
-  return fail(
-      ErrorCode::kTimeout, "the pageserver did not respond for two minutes" + (oldest ? ": " + oldest->reason : ""),
-      "Check that the pageserver and its object store are running, then export again. An export also fails if the project is moved or split meanwhile.");
+  return fail(ErrorCode::kTimeout,
+              "the pageserver did not respond for two minutes" + (oldest ? ": " + oldest->reason : ""),
+              "Check that the pageserver and its object store are running, then export again.");
+}
+
+// A read may wait because the project has been split. Errors are ignored, because the next call tries again.
+void ExportReader::reload_routes() {
+  const std::string path = fmt::format("/v1/tenant/{}/shard_routes", to_string(source_.timeline.tenant));
+  const auto body = http::expect_ok(http::request(source_.http, "GET", path, "", std::chrono::seconds(3)));
+  const Result<agent::ShardRoutes> routes = agent::parse_shard_routes(body.value_or(""));
+  if (routes && routes->shards.size() > routes_.shards.size() && routes_.update(*routes)) client_.set_routes(routes_);
 }
 
 void ExportReader::renew_lease_if_due() {

@@ -1,10 +1,10 @@
 // ExportReader reads a timeline at one LSN from the pageserver's page service. The caller must have obtained a lease on
 // that LSN, which keeps garbage collection from removing the data.
 //
-// The reader renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads
-// fail and never return data from another LSN. It buffers a few megabytes for each shard.
-// Errors: those of the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is
-// set. Not thread safe.
+// The reader renews the lease while it is in use, and survives a split or a restart of the pageserver. If the lease is
+// lost, reads fail and never return data from another LSN. It buffers a few megabytes for each shard. Errors: those of
+// the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is set. Not thread
+// safe.
 
 #pragma once
 
@@ -53,10 +53,12 @@ class ExportReader {
 
   template <typename Value>
   Result<Value> await(std::future<Result<Value>> response);
+  void reload_routes();
   void renew_lease_if_due();
   Status consume_oldest_run();
 
   const ExportSource source_;
+  agent::ShardRoutes routes_ = source_.routes;
   const std::atomic<bool>& interrupted_;
   Clock::time_point renewed_at_ = Clock::now();
   std::deque<Run> runs_;

@@ -143,3 +143,19 @@ def test_an_export_that_gets_no_response_renews_its_lease_and_times_out(cluster,
     leased = index.read_bytes()
     assert process.wait(600) == 1 and not (temp_dir / "out").exists()
     assert index.read_bytes() != leased
+
+
+@pytest.mark.long
+def test_an_export_follows_a_split(cluster, temp_dir):
+    cluster.helium("start")
+    cluster.endpoint().sql("CREATE TABLE t WITH (fillfactor = 10) AS SELECT n, repeat('x', 500) FROM generate_series(1, 2000) n")
+    server = StockServer(temp_dir / "out", cluster.first_port + 38, 15)
+    process = begin_export(cluster, server.data)
+    process.send_signal(signal.SIGSTOP)
+    try:
+        cluster.helium("project", "split", cluster.tenant_id, "--shards", "8")
+    finally:
+        process.send_signal(signal.SIGCONT)
+    assert process.wait(180) == 0
+    with server:
+        assert server.sql("SELECT count(DISTINCT n) FROM t") == [(2000,)]

@@ -97,14 +97,6 @@ Status begin_at_shard_zero(state::Cluster& cluster, const TenantId& id, const Sp
   return end_split(cluster, id, SplitStatus::kFailed, begun.error().full_text());
 }
 
-Status prepare_to_finish(const state::Cluster& cluster, const TenantId& id) {
-  // A major upgrade reads all blocks with the routes of its start.
-  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, id));
-  if (std::ranges::any_of(open, [](const Operation& each) { return each.find_step(StepKind::kUpgrade) != nullptr; }))
-    return fail(kObjectLocked, "an upgrade of PostgreSQL is reading from the former shards");
-  return backup::upload_state(cluster);
-}
-
 // Performs the next step of a running split. Returns false if the split must wait for its new shards.
 Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, const Split& split) {
   using enum clients::SplitOrder;
@@ -134,7 +126,7 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
     // If the state is from an earlier time, even a finished split needs the attaches and the routes.
     HELIUM_TRY(attach_new_shards(cluster, id, split, map));
     HELIUM_TRY(notify_computes(cluster, id));
-    if (map.phase == SplitPhase::kSwitching) HELIUM_TRY(prepare_to_finish(cluster, id));
+    if (map.phase == SplitPhase::kSwitching) HELIUM_TRY(backup::upload_state(cluster));
     HELIUM_TRY(map.phase == SplitPhase::kSwitching ? send(kFinish) : end_split(cluster, id, SplitStatus::kFinished));
   } else if (split.has_begun) {
     HELIUM_TRY(end_split(cluster, id, SplitStatus::kCanceled));
