@@ -40,14 +40,9 @@ TimelineReport TimelineEntry::report() const {
   const layer::RemoteTimeline& remote = timeline->store()->remote();
   const Lsn uploaded_lsn =
       std::max(remote.remote_consistent_lsn(), std::min(remote.uploaded_lsn(), timeline->start_lsn()));
-  return {id.timeline,
-          "",
-          timeline->readable_lsn(),
-          uploaded_lsn,
-          stats.layer_file_bytes,
-          stats.resident_bytes,
-          stats.unfiltered_bytes,
-          timeline->ingest_error()};
+  return {id.timeline, "", timeline->readable_lsn(), uploaded_lsn, stats.layer_file_bytes, stats.resident_bytes,
+          // No job runs before the ancestor has reached the branch point. After a restore, it may never do so.
+          timeline->has_inherited_data() ? stats.unfiltered_bytes : 0, timeline->ingest_error()};
 }
 
 Status Tenant::add_described_timeline(const TimelineDescription& wanted, const ShardMap& map,
