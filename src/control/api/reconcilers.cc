@@ -47,6 +47,7 @@ Status status_of_call(Work& work, Arguments&... arguments) {
 
 void add_state_reconcilers(control::Engine& engine) {
   engine.add_reconciler("interrupted operations", 2s, std::bind_front(&control::Engine::resume, &engine));
+  control::add_split_reconciler(engine);
   engine.add_reconciler("state upload", 1s, [upload = backup::ContinuousUpload()](state::Cluster& cluster) mutable {
     upload.tick(cluster);
     return Status();
@@ -95,7 +96,6 @@ void add_reconcilers(control::Engine& engine, prometheus::Registry& metrics, con
       },
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
-  control::add_split_reconciler(engine);
   add_refresh_reconciler(engine);
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
 

@@ -94,7 +94,8 @@ Result<json> SimulatedDaemons::serve_split(const Call& call) {
   const std::string& order = call.target.path.back();
   if (order == "shards") return json{{"map", map}, {"is_ready", is_ready}};
   if (call.body["epoch"] != map.epoch) return fail(ErrorCode::kExists, "the map has another epoch");
-  if (map.phase != (order == "split" ? kNone : order == "finish" ? kSwitching : kCopying))
+  const bool is_first = order == "split" || (order == "cancel" && map.phase == kNone);
+  if (map.phase != (is_first ? kNone : order == "finish" ? kSwitching : kCopying))
     return fail(refuse("an order does not fit the phase of the split: " + order));
   if (order == "commit" && !is_ready) return fail(ErrorCode::kUnavailable, "the new shards are not ready");
   ++map.epoch;

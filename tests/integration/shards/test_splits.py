@@ -159,6 +159,27 @@ def test_work_goes_on_during_a_split_and_a_cancellation_leaves_nothing(cluster):
 
 
 @pytest.mark.long
+def test_a_split_that_keeps_failing_or_holds_too_much_wal_is_aborted(cluster):
+    cluster.expect_log("aborting a split")
+    main = cluster.project()
+    cluster.begin_stuck_split(main)
+    cluster.state_sql("UPDATE documents SET body = json_set(body, '$.failing_since', body ->> 'failing_since' - 900000) WHERE kind = 'split'")
+    assert cluster.wait_for_split(main) == "failed" and "pageserver 2" in cluster.latest_split(main)["error"]["message"]
+    check_rows(main)
+
+    cluster.begin_stuck_split(main)
+    main.sql("UPDATE t SET n = n + 1")
+    # Only the control plane reads these settings, because no endpoint or daemon starts any more.
+    config = json.loads((cluster.repo / "config.json").read_text())
+    config["isolation"] |= {"enabled": True, "lag_limit_bytes": 1 << 20}
+    config["compute_limits"]["enabled"] = True
+    config["revision"] += 1  # An ordinary edit cannot turn sandboxes on.
+    (cluster.repo / "new.json").write_text(json.dumps(config))
+    (cluster.repo / "new.json").rename(cluster.repo / "config.json")
+    assert cluster.wait_for_split(main) == "failed" and "sandbox-lag-limit" in cluster.latest_split(main)["error"]["message"]
+
+
+@pytest.mark.long
 def test_a_project_is_deleted_during_a_split(cluster):
     main = cluster.project()
     cluster.begin_stuck_split(main)

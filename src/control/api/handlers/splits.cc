@@ -19,7 +19,6 @@ std::string describe_split_progress(const state::ClusterConfig& config, const st
   if (!reported) return "Waiting: " + reported.error().message;
   uint64_t branches = 0, unfiltered_bytes = 0, lag_bytes = 0;
   for (const clients::ShardStatus& each : reported->shards) {
-    if (!each.error.empty()) return fmt::format("Waiting for shard {}: {}", each.id.number, each.error);
     if (each.id.number < split.former_shards) continue;
     branches = std::max(branches, each.missing_timelines);
     unfiltered_bytes += each.unfiltered_bytes;

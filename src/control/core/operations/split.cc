@@ -9,6 +9,7 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/shards.h"
 #include "control/clients/timelines.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/operations/migration.h"
 #include "control/core/operations/named_lock.h"
 #include "control/features/backup/state_upload.h"
@@ -21,6 +22,7 @@ constexpr const char* kSplitKind = "split";
 constexpr const char* kRunningSplitLabel = "running_split";
 // A new shard is attached empty. The timeout is short, so that a pageserver that hangs does not delay a cancellation.
 constexpr Timeout kNewShardAttachTimeout = std::chrono::seconds(10);
+constexpr Timeout kSplitFailureTime = std::chrono::minutes(15);  // A failover or a reboot takes less time.
 
 // Applies `change` to the tenant and its split in one commit.
 Status update_split(state::Cluster& cluster, const TenantId& id,
@@ -44,6 +46,43 @@ Status end_split(state::Cluster& cluster, const TenantId& id, SplitStatus status
     split.error = error;
     return Status();
   });
+}
+
+// Cancels the split unless it is committed or already being canceled.
+Status abort_split(state::Cluster& cluster, const TenantId& id, const std::string& reason) {
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+  HELIUM_ASSIGN(const Split split, load_split(cluster, id));
+  if (tenant == nullptr || split.is_canceling || tenant->shard_map.serving_count() > split.former_shards) return {};
+  log::warn("aborting a split", {{"tenant", id}, {"reason", reason}});
+  return update_split(cluster, id, [&](state::TenantConfig&, Split& stored) {
+    stored.is_canceling = true;
+    stored.abort_reason = "the split was aborted, because " + reason;
+    return Status();
+  });
+}
+
+// Returns true if the safekeepers will soon slow commits because of the new shards. They do so only with sandboxes.
+bool is_near_lag_limit(const state::Cluster& cluster, const TenantId& id,
+                       std::span<const clients::ShardStatus> shards) {
+  const state::ClusterConfig& config = cluster.config;
+  const uint64_t limit = config.isolation.enabled ? config.isolation.lag_limit_bytes / 4 * 3 : 0;
+  const auto may_hold_wal = [&](const auto& each) {
+    return each.missing_timelines > 0 || each.upload_lag_bytes > limit;
+  };
+  if (limit == 0 || std::ranges::none_of(shards, may_hold_wal)) return false;
+  for (const Endpoint& endpoint : running_endpoints(cluster)) {
+    const state::TimelineConfig* timeline = config.find_timeline({id, endpoint.timeline});
+    if (timeline == nullptr) continue;
+    Lsn committed = timeline->start_lsn, uploaded = timeline->start_lsn;
+    for (const uint64_t member : timeline->members) {
+      const auto status = clients::get_json_from_safekeeper(config, member, clients::timeline_path({id, timeline->id}));
+      if (!status) continue;
+      committed = std::max(committed, clients::lsn_field(*status, "commit_lsn").value_or(Lsn()));
+      uploaded = std::max(uploaded, clients::lsn_field(*status, "remote_consistent_lsn").value_or(Lsn()));
+    }
+    if (committed > uploaded + limit) return true;
+  }
+  return false;
 }
 
 // Copies the map that shard 0 has reported into the state.
@@ -102,6 +141,8 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
   using enum clients::SplitOrder;
   HELIUM_ASSIGN(const clients::TenantShards reported, clients::get_shards(cluster.config, id));
   const ShardMap& map = reported.map;
+  const auto new_shards =
+      std::span(reported.shards).subspan(std::min<size_t>(split.former_shards, reported.shards.size()));
   const auto send = [&](clients::SplitOrder order) -> Status {
     hit_failpoint(Failpoint::kControlDiesAt, "before split " + enum_name(order));
     HELIUM_TRY(clients::send_split_order(cluster.config, id, order, map.epoch));
@@ -112,16 +153,23 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
     HELIUM_TRY(store_shard_map(cluster, id, map));
   } else if (map.phase == SplitPhase::kCopying && split.is_canceling) {
     HELIUM_TRY(send(kCancel));
+  } else if (map.phase == SplitPhase::kCopying && is_near_lag_limit(cluster, id, new_shards)) {
+    HELIUM_TRY(
+        abort_split(cluster, id, "the WAL that is kept for the new shards is near the setting sandbox-lag-limit"));
   } else if (map.phase == SplitPhase::kCopying) {
     HELIUM_TRY(attach_new_shards(cluster, id, split, map));
-    const auto is_copying = [&](const clients::ShardStatus& each) {
-      return each.id.number >= split.former_shards && (each.missing_timelines > 0 || each.unfiltered_bytes > 0);
-    };
-    if (!reported.is_ready && std::ranges::any_of(reported.shards, is_copying)) return false;
     // For a commit, shard 0 requests new reports, so it can succeed before `is_ready` is set.
-    const Status committed = send(kCommit);
-    if (!committed && committed.error().code == ErrorCode::kUnavailable && !reported.is_ready) return false;
-    HELIUM_TRY(committed);
+    const auto is_copying = [](const auto& each) { return each.missing_timelines > 0 || each.unfiltered_bytes > 0; };
+    if (reported.is_ready || std::ranges::none_of(new_shards, is_copying)) {
+      const Status committed = send(kCommit);
+      if (committed) return true;
+      if (reported.is_ready || committed.error().code != ErrorCode::kUnavailable) return fail(committed.error());
+    }
+    for (const clients::ShardStatus& each : new_shards) {
+      if (!each.error.empty())
+        return fail(ErrorCode::kUnavailable, fmt::format("new shard {} is not ready ({})", each.id.number, each.error));
+    }
+    return false;
   } else if (map.count() > split.former_shards) {
     // If the state is from an earlier time, even a finished split needs the attaches and the routes.
     HELIUM_TRY(attach_new_shards(cluster, id, split, map));
@@ -129,9 +177,15 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
     if (map.phase == SplitPhase::kSwitching) HELIUM_TRY(backup::upload_state(cluster));
     HELIUM_TRY(map.phase == SplitPhase::kSwitching ? send(kFinish) : end_split(cluster, id, SplitStatus::kFinished));
   } else if (split.has_begun) {
-    HELIUM_TRY(end_split(cluster, id, SplitStatus::kCanceled));
+    HELIUM_TRY(end_split(cluster, id, split.abort_reason.empty() ? SplitStatus::kCanceled : SplitStatus::kFailed,
+                         split.abort_reason));
+  } else if (split.is_canceling) {
+    HELIUM_TRY(send(kCancel));  // This uses up the epoch, which a late order to begin could still take.
+    HELIUM_TRY(update_split(cluster, id, [](state::TenantConfig&, Split& stored) {
+      stored.has_begun = true;
+      return Status();
+    }));
   } else {
-    // A split that is being canceled begins too. That uses up the epoch, which an earlier order could still take.
     HELIUM_TRY(begin_at_shard_zero(cluster, id, split, map));
   }
   return true;
@@ -151,9 +205,13 @@ Result<bool> advance_split(state::Cluster& cluster, const TenantId& id) {
       if (!has_advanced) log::info("a step of a split will be retried", {{"tenant", id}, {"error", error}});
       HELIUM_TRY(update_split(cluster, id, [&](state::TenantConfig&, Split& stored) {
         if (stored.is_running()) stored.error = error;
+        if (error.empty() || stored.failing_since == 0) stored.failing_since = error.empty() ? 0 : state::unix_millis();
         return Status();
       }));
     }
+    if (!has_advanced && split.failing_since != 0 &&
+        Timeout(state::unix_millis() - split.failing_since) > kSplitFailureTime)
+      HELIUM_TRY(abort_split(cluster, id, "it kept failing: " + has_advanced.error().message));
     if (!has_advanced.value_or(false)) return has_advanced;
   }
   return false;

@@ -9,6 +9,7 @@
 //
 // Each step follows from the Split and the map that shard 0 reports, so any leader can continue it. An order names the
 // map's epoch, so a late one has no effect. A split is not an Operation, because it can take hours and locks nothing.
+// The safekeepers keep WAL for the new shards, so a split is aborted if it keeps failing or would soon slow commits.
 // The functions block, and are thread safe.
 
 #pragma once
@@ -25,16 +26,18 @@ struct Split {
   uint32_t former_shards = 1, shards = 1;
   bool is_automatic = false;
   std::vector<uint64_t> pageservers{};  // The candidates for the new shards.
-  bool has_begun = false;               // True once a map has listed the new shards.
+  bool has_begun = false;               // True once no order to begin can take effect any more.
   bool is_canceling = false;
   std::set<uint32_t> attached{};  // The numbers of the new shards whose attach has succeeded.
   std::string error{};            // Why it has failed, or why the last step must be retried. It is for the operator.
+  std::string abort_reason{};     // Set if the control plane cancels the split by itself. It then ends as failed.
   state::UnixMillis created_at = 0, ended_at = 0;
+  state::UnixMillis failing_since = 0;  // When a series of errors began, or 0.
 
   bool is_running() const { return status == SplitStatus::kRunning; }
 };
 HELIUM_FIELDS(Split, status, former_shards, shards, is_automatic, pageservers, has_begun, is_canceling, attached, error,
-              created_at, ended_at)
+              abort_reason, created_at, ended_at, failing_since)
 
 // The status is kNone if the tenant has never had a split.
 Result<Split> load_split(const state::Cluster& cluster, const TenantId& tenant);
