@@ -33,7 +33,7 @@ class Cluster:
         self.args = args
         self.bin = pathlib.Path(args.pg_dir) / "bin" if args.pg_dir else pathlib.Path(args.pg_bin)
         self.client = pathlib.Path(args.client_bin)
-        self.pgxs = self.client.parent / "lib/pgxs/src"
+        self.pgxs = next(self.client.parent.glob("lib/**/pgxs/src"), self.client.parent / "lib/pgxs/src")
         self.user = "postgres" if os.getuid() == 0 else pwd.getpwuid(os.getuid()).pw_name
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="redo_oracle_", dir=os.environ.get("TMPDIR", "/tmp")))
         if os.getuid() == 0:
@@ -51,7 +51,7 @@ class Cluster:
             kwargs.update(user=self.user, group=self.user, extra_groups=[])
         env = dict(os.environ, PGHOST=str(self.dir), PGPORT=str(self.port), PGUSER="postgres", HOME=str(self.dir))
         env.setdefault("PGDATABASE", "postgres")
-        if self.args.pg_dir and pathlib.Path(command[0]).parent == self.bin:
+        if self.args.pg_dir and pathlib.Path(command[0]).is_relative_to(self.bin.parent):
             env["LD_LIBRARY_PATH"] = str(self.bin.parent / "lib")
         kwargs.update(cwd=kwargs.pop("cwd", self.dir), env=dict(env, **kwargs.pop("env", {})))
         return [str(c) for c in command], kwargs
@@ -76,6 +76,8 @@ class Cluster:
         settings = dict(SETTINGS, port=self.port, unix_socket_directories=f"'{self.dir}'",
                         full_page_writes=args.full_page_writes, autovacuum="off" if args.record_fixture else "on",
                         wal_compression="off" if args.record_fixture else args.wal_compression)
+        if args.no_check_images:
+            del settings["wal_consistency_checking"]
         with open(self.data / "postgresql.auto.conf", "a") as conf:
             conf.writelines(f"{k} = {v}\n" for k, v in settings.items())
         shutil.copytree(self.data, self.base)

@@ -97,6 +97,7 @@ def main():
     parser.add_argument("--pg-include", action="append", help="server headers of that version, for regress.so")
     parser.add_argument("--full-page-writes", default="off", choices=["on", "off"])
     parser.add_argument("--wal-compression", default="on", help="value of wal_compression; the default means pglz")
+    parser.add_argument("--no-check-images", action="store_true", help="for shard_oracle, which does not need them")
     parser.add_argument("--checksums", action="store_true")
     parser.add_argument("--base-backup", action="store_true", help="run a base backup during the whole workload")
     parser.add_argument("--transactions", default="500", help="number of transactions per pgbench client")

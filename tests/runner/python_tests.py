@@ -21,7 +21,7 @@ PYTEST = [PYTHON, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
 SEVERAL_HOSTS = "integration/cluster/"
 # The build targets of the tests whose names contain these texts.
 TARGETS = {"integration/": "programs", "test_redo_oracle.py": "redo_oracle", "test_a_real_server_passes": "object_store_test",
-           "test_cgroup_versions.py": "limits_test"}
+           "test_cgroup_versions.py": "limits_test", "test_shard_oracle.py": "shard_oracle"}
 
 # The daemons that are built with a sanitizer for integration tests. The other programs come from the release build.
 # ThreadSanitizer cannot analyze gRPC's threads, so it leaves out the daemons that use the broker.

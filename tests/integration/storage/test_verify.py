@@ -203,3 +203,27 @@ def test_what_was_acknowledged_is_verified_though_the_pageserver_lags(cluster):
         cluster.kill(name)
     result = cluster.run("verify", "main", "--pages")
     assert "no differences" in result.stdout and "later commits may be left out" in result.stderr
+
+
+@pytest.mark.long
+def test_the_reports_of_all_shards_add_up_to_that_of_one(make_cluster):
+    cluster = make_cluster(init_options=["--check-redo", "--initial-shards", "1", "--stripe-blocks", "2"])
+    endpoint = cluster.endpoint(settings=CHECKED)
+    load(endpoint)
+    before, status = verify(cluster, "main")
+    assert status == 0 and before["storage"]["pages"]["map_bits"] > 100, before
+    cluster.helium("start")
+    cluster.helium("project", "split", cluster.tenant_id, "--shards", "4")
+    after, status = verify(cluster, "main", "--to", before["storage"]["to_lsn"])
+    assert status == 0, after
+    for part in ("records", "pages"):
+        assert after["storage"][part] == before["storage"][part]
+
+    def checked_inserts():
+        cluster.wait_for_ingest(endpoint.lsn())
+        records = cluster.pageserver("GET", cluster.timeline_path() + "/oracle")["records"]
+        return sum(each["compared"] for name, each in records.items() if name.startswith("HEAP/INSERT"))
+
+    earlier = checked_inserts()
+    endpoint.sql("INSERT INTO v SELECT generate_series(1, 2000)")
+    assert checked_inserts() == earlier + 2000
