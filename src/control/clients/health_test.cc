@@ -105,7 +105,7 @@ TEST(Health, EachShardCanBeDownOrStalledWhileASlowerOneMakesProgress) {
   EXPECT_EQ(findings[1].shard, 2u);
 }
 
-TEST(ShardOverview, NoShardLooksHealthyWithoutAReportOfItsOwn) {
+TEST(ShardOverview, NoShardIsHealthyWithoutAReportOfItsOwn) {
   using enum ShardState;
   state::TenantConfig tenant;
   set_shard_map(tenant, {.epoch = 6, .splits = {0, 1, 1, 1, 6, 6, 6, 6}, .phase = SplitPhase::kCopying}, {1});
