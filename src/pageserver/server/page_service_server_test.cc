@@ -277,7 +277,7 @@ TEST_F(PageService, AnIdleTimelineHasNoThreadsAndGetsThemBack) {
     ingest(full_page(kRel, 0, static_cast<uint8_t>(round)));
     ASSERT_TRUE(timeline_->checkpoint().has_value())
         << "the checkpoint must succeed, by starting a flush thread on demand";
-    tenants_->hint_source(id_, {"127.0.0.1", 1}, Lsn::max());  // Nothing listens on that port.
+    tenants_->hint_source(id_.tenant, id_.timeline, {"127.0.0.1", 1}, Lsn::max());  // Nothing listens on that port.
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() > idle; }));
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() == idle; }));
   }

@@ -70,14 +70,16 @@ class Rebuild : public TestTimeline {
     ASSERT_TRUE(leaf.has_value()) << leaf.error().message;
     ASSERT_EQ((*leaf)->start_lsn(), middle_);
   }
-  void feed_kid() { tenants_->hint_source(kid_, safekeeper_.address(), end_); }
+  void feed_kid() { tenants_->hint_source(kid_.tenant, kid_.timeline, safekeeper_.address(), end_); }
   bool kid_is_whole() const {
     return eventually([&] {
       const auto kid = tenants_->find(kid_);
       return kid && (*kid)->last_record_lsn() == end_;
     });
   }
-  Result<std::vector<TimelineId>> rebuild() { return tenants_->rebuild(kid_, {safekeeper_.address()}); }
+  Result<std::vector<TimelineId>> rebuild() {
+    return tenants_->rebuild(kid_.tenant, kid_.timeline, {safekeeper_.address()});
+  }
 
   const TenantTimelineId kid_{root_id_.tenant, random_id<TimelineId>()};
   const TenantTimelineId leaf_{root_id_.tenant, random_id<TimelineId>()};

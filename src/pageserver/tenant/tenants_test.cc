@@ -135,10 +135,10 @@ TEST_F(Loading, ManyTenantsAreLoadedByTheirFirstUse) {
   EXPECT_EQ(tenants_->tenants().size(), Tenants::kLoadedAtStartMax + 1);
   EXPECT_EQ(tenant_error(other_), "not there");
 
-  TenantId position;
-  std::set<TenantId> visited;
+  ShardId position;
+  std::set<ShardId> visited;
   for (int round = 0; round < 2; ++round)
-    for (const TenantId& id : tenants_->next_in_rotation(position, Tenants::kLoadedAtStartMax)) visited.insert(id);
+    for (const ShardId& id : tenants_->next_in_rotation(position, Tenants::kLoadedAtStartMax)) visited.insert(id);
   EXPECT_EQ(visited.size(), tenants_->count());
 }
 
