@@ -140,9 +140,9 @@ TEST_F(ShardedChanges, ALongChainFetchesEachBlockOnce) {
 }
 
 TEST_F(ShardedChanges, TheKeysOfCopiedRowsAreComparedAcrossShards) {
-  const StoredTuple kept = write(block_of(1), 0), changed = write(block_of(1), 1);
-  const CopiedRows merge{kept.xmin, commit_all(), to_string(root_id_.timeline), fork_lsn_};
-  const Rows after{write(block_of(0), 0, kept.tid), write(block_of(2), 77, changed.tid)};
+  const StoredTuple same = write(block_of(1), 0), changed = write(block_of(1), 1);
+  const CopiedRows merge{same.xmin, commit_all(), to_string(root_id_.timeline), fork_lsn_};
+  const Rows after{write(block_of(0), 0, same.tid), write(block_of(2), 77, changed.tid)};
   commit_all();
   EXPECT_EQ(match({fork_rows_[0], fork_rows_[1]}, after, {merge}).value(), "sd");
 }
