@@ -57,7 +57,7 @@ struct SimulatedUser {
   }
 
   void split(bool cancels) {
-    leader.call("POST", project + "/split", {{"shards", 2 * leader.state().find_tenant(tenant)->shards.size()}});
+    leader.call("POST", project + "/split", {{"shards", 2 * leader.daemons.shards[tenant].map.count()}});
     if (!cancels) return;
     leader.run_for(std::chrono::seconds(leader.random_below(6)));
     leader.call("DELETE", project + "/split");
