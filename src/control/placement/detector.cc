@@ -54,8 +54,10 @@ void Detector::update(Millis now, std::span<const Watched> watched, std::span<co
     if (report != reports.end() && is_good_for(*report, entry.subject) && entry.reported_at < report->received_at) {
       entry.reported_at = report->received_at;
       entry.good_at = std::max(entry.good_at, listened_ - std::max(now - report->received_at, Millis()));
-      entry.health.has_wrong_clock = abs(report->clock_offset - cluster_offset) >= policy.clock_error_max;
     }
+    // A report is compared again and again, because no other may have been there when it arrived.
+    if (report != reports.end() && now - report->received_at < policy.down_after)
+      entry.health.has_wrong_clock = abs(report->clock_offset - cluster_offset) >= policy.clock_error_max;
     judge(entry, now, policy);
   }
   entries_.resize(watched.size());

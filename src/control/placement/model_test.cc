@@ -365,7 +365,7 @@ class Schedule {
         report->has_disk_error = !has_disk && bug_ != Planted::kIgnoresDiskErrors;
         report->healthy.clear();
         if (has_pageserver) report->healthy.push_back({Subject::Kind::kPageserver, node.id});
-        if (has_disk) machine.reported_wrong_clock = machine.wrong_clock_until > now_;
+        machine.reported_wrong_clock = machine.wrong_clock_until > now_;
       }
       watched_.push_back({{Subject::Kind::kNode, node.id}, node.id});
       watched_.push_back({{Subject::Kind::kPageserver, node.id}, node.id});
