@@ -6,7 +6,7 @@
 #include "control/api/console/background.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/meters.h"
-#include "control/core/operations/split.h"
+#include "control/controller/split_requests.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/unit_meter.h"
 #include "control/features/webhooks/dispatcher.h"
@@ -47,7 +47,7 @@ Status status_of_call(Work& work, Arguments&... arguments) {
 
 void add_state_reconcilers(control::Engine& engine) {
   engine.add_reconciler("interrupted operations", 2s, std::bind_front(&control::Engine::resume, &engine));
-  control::add_split_reconciler(engine);
+  controller::add_split_reconciler(engine);
   engine.add_reconciler("state upload", 1s, [upload = backup::ContinuousUpload()](state::Cluster& cluster) mutable {
     upload.tick(cluster);
     return Status();

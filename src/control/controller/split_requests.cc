@@ -34,8 +34,7 @@ SpaceForSplit measure_space_for_split(const state::Cluster& cluster, const nodes
 Status prepare_split(state::Cluster& cluster, const state::TenantConfig& tenant, control::Split& split) {
   const state::ClusterConfig& config = cluster.config;
   HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
-  nodes::RecentReports reports;
-  if (config.has_network()) reports = fetch_recent_reports(config).value_or(reports);
+  const nodes::RecentReports reports = fetch_recent_reports(config).value_or(nodes::RecentReports());
   HELIUM_TRY(check_one_release(config, reports));
   HELIUM_ASSIGN(const clients::TenantShards reported, clients::get_shards(config, tenant.id, std::chrono::seconds(10)));
   split.pageservers = clients::responding_pageservers_for_new_shards(cluster);
@@ -95,6 +94,19 @@ Status review_shards(state::Cluster& cluster, const TenantId& id) {
                                    .shards = 2 * count,
                                    .is_automatic = true,
                                    .error = requested.error().full_text()});
+}
+
+void continue_split(control::Engine& engine, const TenantId& tenant) {
+  engine.start_task({"splits"}, to_string(tenant),
+                    [tenant](state::Cluster& cluster) { (void)control::advance_split(cluster, tenant); });
+}
+
+void add_split_reconciler(control::Engine& engine) {
+  engine.add_reconciler("splits", std::chrono::seconds(1), [&engine](state::Cluster& cluster) -> Status {
+    HELIUM_ASSIGN(const std::vector<TenantId> tenants, control::tenants_with_running_splits(cluster));
+    for (const TenantId& each : tenants) continue_split(engine, each);
+    return {};
+  });
 }
 
 }  // namespace helium::controller

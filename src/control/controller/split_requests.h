@@ -3,7 +3,7 @@
 
 #pragma once
 
-#include "control/store/cluster.h"
+#include "control/core/operations/engine.h"
 
 namespace helium::controller {
 
@@ -13,5 +13,9 @@ Status request_split(state::Cluster& cluster, const TenantId& tenant, int64_t co
 // Doubles the tenant's shards if they have outgrown the setting split-size, and stores a refusal as a failed split. It
 // also detects a split that the state does not know.
 Status review_shards(state::Cluster& cluster, const TenantId& tenant);
+
+// Advances the split in the background, and returns at once. The reconciler does that for all running splits.
+void continue_split(control::Engine& engine, const TenantId& tenant);
+void add_split_reconciler(control::Engine& engine);
 
 }  // namespace helium::controller

@@ -14,9 +14,8 @@ Status check_shard_count(uint32_t current, int64_t requested) {
 }
 
 Status check_one_release(const state::ClusterConfig& config, const nodes::RecentReports& reports) {
-  if (!config.has_network()) return {};
   const uint32_t own = state::own_release().cluster_version;
-  const auto is_current = [&](uint32_t version) { return std::max(version, 1u) == own; };
+  const auto is_current = [&](uint32_t version) { return version == 0 || version == own; };  // One machine stores 0.
   if (is_current(config.cluster_version) &&
       std::ranges::all_of(reports, [&](const auto& each) { return is_current(each.second.cluster_version); }))
     return {};

@@ -223,7 +223,7 @@ TEST(LeaderModel, ACrashAtAnyStepLeavesNothingUnfinished) { crash_at_each_step({
 TEST(LeaderModel, LongCrashAtAnyStepOfAPurgeOrAFailover) { crash_at_each_step({"purge", "failover"}); }
 TEST(LeaderModel, LongCrashAtAnyStepOfASplit) { crash_at_each_step({"split", "cancel"}); }
 
-TEST(LeaderModel, ASplitFinishesWithoutAnyOneNodeAndItsShardsSpreadAgain) {
+TEST(LeaderModel, LongSplitFinishesWithoutAnyOneNodeAndItsShardsSpreadAgain) {
   for (const state::NodeId lost : {2u, 3u, 4u}) {
     LeaderSimulation leader(1);
     SimulatedUser user{leader};
@@ -233,7 +233,7 @@ TEST(LeaderModel, ASplitFinishesWithoutAnyOneNodeAndItsShardsSpreadAgain) {
     EXPECT_EQ(leader.call("GET", user.project + "/split")["split"]["status"], "finished");
     EXPECT_TRUE(leader.state().shards_at(lost).empty());
     leader.cut_off.clear();
-    leader.run_for(75s);
+    for (int second = 0; second < 70; ++second) leader.run_for(1s);  // A node that returns waits for a minute.
     EXPECT_EQ(leader.state().shards_at(lost).size(), 2u);
     EXPECT_EQ(user.finish(), "");
   }

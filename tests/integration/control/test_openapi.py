@@ -74,7 +74,8 @@ def test_every_route_responds_as_described(api):
            "operation_id": created["operations"][0]["id"], "org_id": organization, "role_name": "r", "database_name": "e",
            "field_name": "source", "db_name": "e", "from": in_hours(-1), "to": in_hours(1), "granularity": "hourly"}
     operations = [(method.upper(), template, operation) for template, methods in openapi.description()["paths"].items()
-                  for method, operation in methods.items() if method != "parameters" and TAGS & set(operation["tags"])]
+                  for method, operation in methods.items() if method != "parameters" and TAGS & set(operation["tags"])
+                  and not template.endswith("/split")]  # shards/test_splits.py can keep a split running, and checks these.
     for method, template, operation in operations:
         if method == "GET":
             query = "&".join(f"{each['name']}={ids[each['name']]}" for each in operation.get("parameters", ()) if each.get("required"))

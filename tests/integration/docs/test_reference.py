@@ -6,7 +6,7 @@ import re
 import runpy
 
 from harness import openapi
-from harness.cluster import BIN, ROOT
+from harness.cluster import BIN, ROOT, SHARDS
 
 DOCS = ROOT / "docs"
 API_REFERENCE = runpy.run_path(ROOT / "tools/docs/api_reference.py")
@@ -71,7 +71,8 @@ def test_the_server_knows_every_field_of_the_openapi_file():
     source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     source += source_text("src/compute/transfer/copy") + source_text("src/control/features/copies")  # columns and reports of copies
     declared = "".join((ROOT / "src" / name).read_text() for name in (
-        "common/state/project_settings.h", "common/wire/source/messages.h", "control/findings/finding.h"))
+        "common/state/project_settings.h", "common/wire/source/messages.h", "control/findings/finding.h",
+        "control/clients/shards.h"))
     for fields in re.findall(r"HELIUM_FIELDS\((.*?)\)\n", declared, re.S):
         source += re.sub(r"\w+", r'"\g<0>"', fields)
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
@@ -94,6 +95,7 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     webhook = {"webhook": {"url": "https://example.invalid/", "enabled": False}}
     ids["webhook_id"] = request("POST", "/projects/{project_id}/webhooks", webhook)["webhook"]["id"]
     api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
+    request("POST", "/projects/{project_id}/split", {"shards": 2 * SHARDS})
     request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):
         if "Diffs" in operation["tags"]:  # changes/test_diff_api.py covers these

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from harness import openapi
 from harness.cluster import link_cached_initdb_images, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
@@ -26,8 +27,10 @@ class SplitCluster(TwoPageservers, ControlPlaneCluster):
     def split(self, branch, *options):
         return self.helium("project", "split", branch.project_id, *options)
 
-    def latest_split(self, branch):
-        return self.api("GET", f"{branch.project}/split")["split"]
+    def latest_split(self, branch, method="GET", body=None):
+        response = self.api(method, f"{branch.project}/split", body)
+        openapi.validate(method, f"{branch.project}/split", 202 if body else 200, response, closed=True)
+        return response["split"]
 
     def wait_for_split(self, branch):
         """Returns the status with which the split ends."""
@@ -135,6 +138,13 @@ def test_work_goes_on_during_a_split_and_a_cancellation_leaves_nothing(cluster):
     check_rows(main, 1)
     assert "being split into 4" in cluster.expect_error("project", "split", main.project_id, "--shards", "8")
     assert "Canceled" in cluster.split(main, "--cancel")
+
+    cluster.crash_at("before split begin", main, "--shards", "4")
+    cluster.kill("ps1")
+    cluster.helium("control", "start")
+    assert cluster.latest_split(main, "POST", {"shards": 4})["status"] == cluster.latest_split(main, "DELETE")["status"] == "running"
+    cluster.start()
+    assert cluster.wait_for_split(main) == "canceled"
 
     cluster.begin_stuck_split(main)
     with subprocess.Popen([cluster.bin / "helium", "project", "split", main.project_id, "--shards", "4"], cwd=cluster.dir,

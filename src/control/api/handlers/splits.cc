@@ -52,14 +52,14 @@ json post_split(Call& call) {
   const int64_t count = call.body["shards"].required().integer(-kJsonIntegerMax, kJsonIntegerMax, 0);
   or_throw(controller::request_split(call.cluster, id, count));
   call.audit_details["shards"] = std::to_string(count);
-  control::continue_split(call.engine, id);
+  controller::continue_split(call.engine, id);
   return show_split(call);
 }
 
 json delete_split(Call& call) {
   const TenantId id = call.project().id;
   or_throw(control::cancel_split(call.cluster, id));
-  control::continue_split(call.engine, id);
+  controller::continue_split(call.engine, id);
   return show_split(call);
 }
 

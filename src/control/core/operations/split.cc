@@ -91,13 +91,13 @@ Status store_shard_map(state::Cluster& cluster, const TenantId& id, const ShardM
   if (map.epoch <= before.shard_map.epoch)
     return fail(ErrorCode::kUnavailable, fmt::format("shard 0 reports the outdated shard map {}", map.epoch));
   // Only a map without these shards proves that a cancellation has won against the commit.
-  const auto kept = std::ranges::mismatch(map.splits, before.shard_map.splits).in1 - map.splits.begin();
-  clients::remove_deleted_shards(cluster.config, before, static_cast<uint32_t>(kept));
+  const auto retained = std::ranges::mismatch(map.splits, before.shard_map.splits).in1 - map.splits.begin();
+  clients::remove_deleted_shards(cluster.config, before, static_cast<uint32_t>(retained));
   return update_split(cluster, id, [&](state::TenantConfig& tenant, Split& split) {
     if (map.epoch <= tenant.shard_map.epoch) return Status();
     std::erase_if(split.pageservers, [&](uint64_t each) { return !cluster.config.find_pageserver(each); });
     if (split.pageservers.empty()) split.pageservers = {tenant.shards[0].pageserver};
-    std::erase_if(split.attached, [&](uint32_t number) { return number >= kept; });
+    std::erase_if(split.attached, [&](uint32_t number) { return number >= retained; });
     split.has_begun |= map.count() > split.former_shards;
     clients::set_shard_map(tenant, map, split.pageservers);
     return Status();
@@ -191,7 +191,8 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
   return true;
 }
 
-// Performs steps until the split has ended, must wait, or fails. Returns true if it has ended.
+}  // namespace
+
 Result<bool> advance_split(state::Cluster& cluster, const TenantId& id) {
   constexpr int kStepsMax = 16;
   const NamedLock lock("the split of " + to_string(id), Timeout(0));
@@ -216,8 +217,6 @@ Result<bool> advance_split(state::Cluster& cluster, const TenantId& id) {
   }
   return false;
 }
-
-}  // namespace
 
 Result<Split> load_split(const state::Cluster& cluster, const TenantId& tenant) {
   return load_document<Split>(cluster, kSplitKind, to_string(tenant));
@@ -253,18 +252,14 @@ Status resume_unknown_split(state::Cluster& cluster, const TenantId& id, ShardMa
                           .has_begun = true});
 }
 
-void continue_split(Engine& engine, const TenantId& tenant) {
-  engine.start_task({"splits"}, to_string(tenant),
-                    [tenant](state::Cluster& cluster) { (void)advance_split(cluster, tenant); });
-}
-
-void add_split_reconciler(Engine& engine) {
-  engine.add_reconciler("splits", std::chrono::seconds(1), [&engine](state::Cluster& cluster) -> Status {
-    HELIUM_ASSIGN(const std::vector<state::Document> running,
-                  cluster.state().records().select({.kind = kSplitKind, .label = kRunningSplitLabel}));
-    for (const state::Document& each : running) continue_split(engine, parse_tenant_id(each.id).value_or(TenantId()));
-    return {};
-  });
+Result<std::vector<TenantId>> tenants_with_running_splits(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Document> running,
+                cluster.state().records().select({.kind = kSplitKind, .label = kRunningSplitLabel}));
+  std::vector<TenantId> tenants;
+  for (const state::Document& each : running) {
+    HELIUM_ASSIGN(tenants.emplace_back(), parse_tenant_id(each.id));
+  }
+  return tenants;
 }
 
 Status create_initial_shards(state::Cluster& cluster, const TenantId& id) {

@@ -14,7 +14,7 @@
 
 #pragma once
 
-#include "control/core/operations/engine.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 
@@ -49,9 +49,10 @@ Status cancel_split(state::Cluster& cluster, const TenantId& tenant);
 // Completes a split that the map shows and that the state does not know, because the state is from an earlier time.
 Status resume_unknown_split(state::Cluster& cluster, const TenantId& tenant, ShardMap map);
 
-// Runs the split's steps in the background until it must wait. The reconciler does that for all running splits.
-void continue_split(Engine& engine, const TenantId& tenant);
-void add_split_reconciler(Engine& engine);
+Result<std::vector<TenantId>> tenants_with_running_splits(const state::Cluster& cluster);
+// Performs steps until the split has ended, must wait, or has an error, which it also stores. Returns true if it has
+// ended.
+Result<bool> advance_split(state::Cluster& cluster, const TenantId& tenant);
 
 // Gives a new tenant the shards of the setting initial-shards. Call it before each attempt to create a timeline. It
 // does nothing unless that is the tenant's first.
