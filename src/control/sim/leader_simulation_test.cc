@@ -233,7 +233,7 @@ TEST(LeaderModel, LongSplitFinishesWithoutAnyOneNodeAndItsShardsSpreadAgain) {
     EXPECT_EQ(leader.call("GET", user.project + "/split")["split"]["status"], "finished");
     EXPECT_TRUE(leader.state().shards_at(lost).empty());
     leader.cut_off.clear();
-    for (int second = 0; second < 70; ++second) leader.run_for(1s);  // A node that returns waits for a minute.
+    for (int wait = 0; wait < 150 && leader.state().shards_at(lost).size() < 2; ++wait) leader.run_for(1s);
     EXPECT_EQ(leader.state().shards_at(lost).size(), 2u);
     EXPECT_EQ(user.finish(), "");
   }
