@@ -9,7 +9,6 @@
 #include "common/state/notice.h"
 #include "common/wire/quorum.h"
 #include "control/clients/now.h"
-#include "common/base/threads/for_each.h"
 
 namespace helium::clients {
 namespace {
@@ -158,41 +157,6 @@ void compare_timeline_lists(const state::ClusterConfig& config, uint64_t pageser
 }
 
 }  // namespace
-
-Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  const state::TenantConfig* tenant = config.find_tenant(id.tenant);
-  std::vector<PageserverTimeline> shards(tenant != nullptr ? tenant->shard_map.serving_count() : 1);
-  HELIUM_ASSIGN(shards[0], pageserver_timeline(config, id.tenant, id.timeline));
-  if (shards.size() == 1) return combine_shards(shards);
-  HELIUM_TRY(for_each_concurrently(shards.size() - 1, shards.size(), [&](size_t index) -> Status {
-    const uint32_t number = index + 1;
-    Result<PageserverTimeline> found =
-        pageserver_timeline(config, tenant->shard_map.shard(id.tenant, number), id.timeline);
-    if (!found && found.error().code == ErrorCode::kNotFound) found.error().code = ErrorCode::kUnavailable;
-    if (!found) return fail(std::move(found).error().context(fmt::format("shard {}", number)));
-    shards[number] = std::move(*found);
-    return {};
-  }));
-  return combine_shards(shards);
-}
-
-CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards) {
-  CombinedTimeline all{shards.front()};
-  const PageserverTimeline& furthest = *std::ranges::max_element(shards, {}, &PageserverTimeline::last_record_lsn);
-  all.history = furthest.history;
-  all.furthest_record_lsn = furthest.last_record_lsn;
-  for (size_t number = 1; number < shards.size(); ++number) {
-    const PageserverTimeline& each = shards[number];
-    all.last_record_lsn = std::min(all.last_record_lsn, each.last_record_lsn);
-    all.readable_lsn = std::min(all.readable_lsn, each.readable_lsn);
-    all.disk_consistent_lsn = std::min(all.disk_consistent_lsn, each.disk_consistent_lsn);
-    all.known_commit_lsn = std::max(all.known_commit_lsn, each.known_commit_lsn);
-    all.latest_term = std::max(all.latest_term, each.latest_term);
-    if (all.ingest_error.empty() && !each.ingest_error.empty())
-      all.ingest_error = fmt::format("shard {}: {}", number, each.ingest_error);
-  }
-  return all;
-}
 
 HistoryVerdict compare_histories(const CombinedTimeline& pageserver, std::span<const SafekeeperTimeline> responses) {
   HistoryVerdict verdict;

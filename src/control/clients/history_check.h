@@ -14,15 +14,6 @@
 
 namespace helium::clients {
 
-// A timeline on all shards that computes use. It has only the WAL that every shard has, but knows of the commits and
-// terms that any shard knows. pageserver_timeline() returns this too, unless it is given a shard.
-struct CombinedTimeline : PageserverTimeline {
-  Lsn furthest_record_lsn{};  // The highest last_record_lsn. `history` is from that shard.
-};
-CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards);  // Does no I/O.
-// Queries the shards. Only shard 0 causes kNotFound.
-Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id);
-
 struct HistoryVerdict {
   enum class Kind {
     kConsistent,     // Also used if too few safekeepers responded to decide.

@@ -8,6 +8,7 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/text/json.h"
+#include "common/base/threads/for_each.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
@@ -15,7 +16,6 @@
 #include "common/state/notice.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
-#include "control/clients/history_check.h"
 
 namespace helium::clients {
 
@@ -293,6 +293,41 @@ Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& confi
   HELIUM_ASSIGN(const json response,
                 call_pageserver(config, "GET", timeline_path(shard, timeline), nullptr, kQuickTimeout));
   return decode_timeline(response);
+}
+
+Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  const state::TenantConfig* tenant = config.find_tenant(id.tenant);
+  std::vector<PageserverTimeline> shards(tenant != nullptr ? tenant->shard_map.serving_count() : 1);
+  HELIUM_ASSIGN(shards[0], pageserver_timeline(config, id.tenant, id.timeline));
+  if (shards.size() == 1) return combine_shards(shards);
+  HELIUM_TRY(for_each_concurrently(shards.size() - 1, shards.size(), [&](size_t index) -> Status {
+    const uint32_t number = index + 1;
+    Result<PageserverTimeline> found =
+        pageserver_timeline(config, tenant->shard_map.shard(id.tenant, number), id.timeline);
+    if (!found && found.error().code == ErrorCode::kNotFound) found.error().code = ErrorCode::kUnavailable;
+    if (!found) return fail(std::move(found).error().context(fmt::format("shard {}", number)));
+    shards[number] = std::move(*found);
+    return {};
+  }));
+  return combine_shards(shards);
+}
+
+CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards) {
+  CombinedTimeline all{shards.front()};
+  const PageserverTimeline& furthest = *std::ranges::max_element(shards, {}, &PageserverTimeline::last_record_lsn);
+  all.history = furthest.history;
+  all.furthest_record_lsn = furthest.last_record_lsn;
+  for (size_t number = 1; number < shards.size(); ++number) {
+    const PageserverTimeline& each = shards[number];
+    all.last_record_lsn = std::min(all.last_record_lsn, each.last_record_lsn);
+    all.readable_lsn = std::min(all.readable_lsn, each.readable_lsn);
+    all.disk_consistent_lsn = std::min(all.disk_consistent_lsn, each.disk_consistent_lsn);
+    all.known_commit_lsn = std::max(all.known_commit_lsn, each.known_commit_lsn);
+    all.latest_term = std::max(all.latest_term, each.latest_term);
+    if (all.ingest_error.empty() && !each.ingest_error.empty())
+      all.ingest_error = fmt::format("shard {}: {}", number, each.ingest_error);
+  }
+  return all;
 }
 
 Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -87,6 +88,15 @@ Result<PageserverTimeline> create_branch(const state::ClusterConfig& config, con
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const TenantTimelineId& id);
 Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& config, const ShardId& shard,
                                                const TimelineId& timeline);
+
+// A timeline on all shards that computes use. It has only the WAL that every shard has, but knows of the commits and
+// terms that any shard knows. pageserver_timeline() returns this too, unless it is given a shard.
+struct CombinedTimeline : PageserverTimeline {
+  Lsn furthest_record_lsn{};  // The highest last_record_lsn. `history` is from that shard.
+};
+CombinedTimeline combine_shards(std::span<const PageserverTimeline> shards);  // Does no I/O.
+// Queries the shards. Only shard 0 causes kNotFound.
+Result<CombinedTimeline> timeline_on_all_shards(const state::ClusterConfig& config, const TenantTimelineId& id);
 
 // Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
 // is JSON.
