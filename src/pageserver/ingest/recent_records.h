@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 #include "pageserver/read/values.h"
 
 namespace helium::pageserver {

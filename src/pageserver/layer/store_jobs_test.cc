@@ -14,7 +14,7 @@
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/testing/toy_database.h"
 #include "pageserver/layer/compaction/rate_limiter.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/testing/test_support.h"
 #include "pageserver/layer/compaction/live_block_cache.h"
 #include "pageserver/layer/remote/warm_copy.h"

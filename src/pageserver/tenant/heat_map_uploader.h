@@ -12,7 +12,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/format/heat_map.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 
 namespace helium::pageserver {
 

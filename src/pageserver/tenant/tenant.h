@@ -5,8 +5,8 @@
 // branches, and rebuild.cc rebuilds branches. Only shard 0 takes such requests. It passes their results on
 // (shard_coordination.cc), and the other shards apply them (shard_updates.cc).
 //
-// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tenant_store.h describes
-// the other files in that directory.
+// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tree/tenant_store.h
+// describes the other files in that directory.
 //
 // When a store is replaced, because the object store had a later index or by a rebuild, its Timeline is replaced too.
 // Connections to the old Timeline are closed, and the clients reconnect. Errors are those of TenantStore. Thread safe.
@@ -19,7 +19,7 @@
 #include <shared_mutex>
 
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/tenant/heat_map_uploader.h"
 #include "pageserver/tenant/tenant_config.h"
 #include "pageserver/tenant/timeline.h"

@@ -8,7 +8,7 @@
 
 #include <memory>
 
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 #include "pageserver/layer/files/layer_file.h"
 #include "pageserver/layer/format/timeline_index.h"
 

@@ -5,7 +5,7 @@
 #include "common/object_store/memory_store.h"
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/remote/remote_tenant.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/testing/test_support.h"
 
 namespace helium::layer {

@@ -6,7 +6,7 @@
 
 #include "common/base/check.h"
 #include "common/base/crc32c.h"
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 
 namespace helium::layer {
 namespace {

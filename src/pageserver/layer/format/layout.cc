@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <unordered_set>
 
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 
 namespace helium::layer {
 namespace {

@@ -9,7 +9,7 @@
 #include <algorithm>
 #include <memory>
 #include <vector>
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 #include <utility>
 
 namespace helium::layer {

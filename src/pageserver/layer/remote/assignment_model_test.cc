@@ -8,7 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/object_store/memory_store.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/testing/machine.h"
 
 namespace helium::layer {

@@ -12,7 +12,7 @@
 #include "common/base/log.h"
 #include "common/object_store/memory_store.h"
 #include "pageserver/layer/files/layer_bytes.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/testing/fault_disk.h"
 #include "pageserver/layer/testing/test_support.h"
 

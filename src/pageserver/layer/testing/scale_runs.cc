@@ -2,7 +2,7 @@
 
 #include <ctime>
 #include "pageserver/layer/image_import.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/testing/machine.h"
 
 namespace helium::layer::model {

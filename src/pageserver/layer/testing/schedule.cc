@@ -7,7 +7,7 @@
 #include "pageserver/layer/remote/fsck.h"
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/testing/toy_database.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/files/version_cache.h"
 
 namespace helium::layer::model {

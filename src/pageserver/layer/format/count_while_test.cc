@@ -1,6 +1,6 @@
 // Tests that count_while() agrees with a linear count for every size and every partition point.
 
-#include "common/base/partition.h"
+#include "pageserver/layer/format/count_while.h"
 
 #include <gtest/gtest.h>
 

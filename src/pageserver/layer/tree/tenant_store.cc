@@ -1,4 +1,4 @@
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 
 #include "common/base/log.h"
 #include "common/base/quantity.h"

@@ -10,7 +10,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/for_each.h"
 #include "pageserver/layer/remote/warm_copy.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 #include "pageserver/layer/partial_dir.h"
 
 namespace helium::layer {

@@ -12,7 +12,7 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 
 namespace helium::layer {
 namespace {

@@ -4,7 +4,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/partial_dir.h"
-#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/tree/tenant_store.h"
 
 namespace helium::layer {
 
