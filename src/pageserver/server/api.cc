@@ -390,10 +390,8 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
   server.route("POST", "/v1/tenant/:tenant_id/timeline", [&tenants](const http::Request& request) {
     return json_response(create_timeline(tenants, request), 201);
   });
-  server.route(
-      "GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
-      [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); },
-      auth::Action::kCallShard);
+  server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id",
+               [&tenants](const http::Request& request) { return json_response(show_timeline(tenants, request)); });
   server.route(
       "PUT", "/v1/tenant/:tenant_id/timeline/:timeline_id/checkpoint",
       [&tenants](const http::Request& request) { return json_response(checkpoint(tenants, request)); },
