@@ -104,7 +104,7 @@ void add_tenant_commands(CommandLine& line) {
               "Timeline ID of the initial branch, as 32 hex digits. Default: a random ID.");
   with_initdb_options(creation, create.cluster)
       .option("--pageserver", create.pageserver,
-              "ID of the pageserver that stores the tenant. Default: the pageserver with the fewest tenants.")
+              "ID of the pageserver that stores the tenant. Default: the pageserver with the fewest shards.")
       .flag("--set-default", create.set_default,
             "Make this the default tenant, which commands use if --tenant-id is not given.");
 

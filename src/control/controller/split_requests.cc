@@ -51,6 +51,7 @@ Status prepare_split(state::Cluster& cluster, const state::TenantConfig& tenant,
 Status request_split(state::Cluster& cluster, const TenantId& id, int64_t count, bool is_automatic) {
   HELIUM_ASSIGN(const control::Split latest, control::load_split(cluster, id));
   if (latest.is_running() && latest.shards == count && !latest.is_canceling) return {};
+  if (latest.status == control::SplitStatus::kFinished && latest.shards == count) return {};
   if (latest.is_running())
     return fail(kObjectConflict, fmt::format("the project is being split into {} shards", latest.shards),
                 "Wait for that split, or cancel it.");

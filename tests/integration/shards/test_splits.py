@@ -86,6 +86,7 @@ def test_a_project_is_split_under_a_session_and_a_shard_moves(cluster):
         assert session.execute("UPDATE t SET n = n + 1").rowcount == ROWS
     check_rows(main, 1)
     check_rows(child)
+    assert "now has 4 shards" in cluster.split(main, "--shards", "4")
     assert "already has 4 shards" in cluster.expect_error("project", "split", main.project_id, "--shards", "2")
     assert "has no shard 4" in cluster.expect_error("tenant", "migrate", main.project_id, "--shard", "4", "--to", "1")
 

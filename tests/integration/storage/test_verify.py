@@ -212,7 +212,6 @@ def test_the_reports_of_all_shards_add_up_to_that_of_one(make_cluster):
     load(endpoint)
     before, status = verify(cluster, "main")
     assert status == 0 and before["storage"]["pages"]["map_bits"] > 100, before
-    cluster.helium("start")
     cluster.helium("project", "split", cluster.tenant_id, "--shards", "4")
     after, status = verify(cluster, "main", "--to", before["storage"]["to_lsn"])
     assert status == 0, after

@@ -279,7 +279,7 @@ void add_init_command(CommandLine& line) {
           "Directory on a disk that gets a safekeeper, which stores the WAL. Give three to survive the loss of one.")
       .excludes("--num-safekeepers")
       .option("--num-pageservers", init.pageserver_count,
-              "Number of pageservers. Each tenant is stored on one of them.", kShowsDefault)
+              "Number of pageservers. Each shard of a project is stored on one of them.", kShowsDefault)
       .check(CLI::Range(1, 64))
       .option("--pageserver-port", config.pageservers[0].port,
               "Page service port of pageserver 1. Further pageservers use the following ports.", kPortTraits)

@@ -50,7 +50,7 @@ Status list_pageservers(const state::Cluster& cluster) {
                     {"tenants", tenants},
                     {"status", status}});
   }
-  const state::Column tenants{"TENANTS", "tenants", [](const json& ids) { return std::to_string(ids.size()); }};
+  const state::Column tenants{"SHARDS", "tenants", [](const json& ids) { return std::to_string(ids.size()); }};
   return state::print_list(
       list, api_options().as_json,
       {{"ID", "id"}, {"ADDRESS", "address"}, {"HTTP", "http_address"}, {"PID", "pid"}, tenants, {"STATUS", "status"}});
@@ -119,7 +119,7 @@ void add_pageserver_commands(const Command& group) {
       .option("id", id, "ID of the pageserver.", kRequired)
       .option("--to", to,
               "ID of the pageserver to move the tenants to. Default: for each tenant, the pageserver with the "
-              "fewest tenants.");
+              "fewest shards.");
 }
 
 }  // namespace
