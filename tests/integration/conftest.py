@@ -9,7 +9,7 @@ import pytest
 from harness import directories, failpoints
 from harness.api_clusters import WorkerCluster
 from harness.cgroups import cgroup  # noqa: F401
-from harness.cluster import PG_DISTRIB_DIR, Cluster
+from harness.cluster import PG_DISTRIB_DIR, SHARDS, Cluster
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
@@ -18,6 +18,11 @@ SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
 # Many tests stop a process to hold the cluster in one state, and need it to stay stopped. The tests of hung processes, and
 # most on several hosts, turn the detection on again.
 os.environ["HELIUM_HANG_TIMEOUT_SECONDS"] = "0"
+
+
+def pytest_itemcollected(item):
+    if SHARDS > 1 and (mark := item.get_closest_marker("one_shard")):
+        item.add_marker(pytest.mark.skip(*mark.args))
 
 
 @pytest.fixture

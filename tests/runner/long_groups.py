@@ -29,6 +29,7 @@ PATTERNS = {
     "protections": r"sandbox/test_protections",
     "sandbox": r"integration/sandbox/",
     "storage": r"integration/storage/",
+    "shards": r"integration/shards/",
     "sources": r"integration/sources/",
     "transfer": r"integration/transfer/",
     "proxy": r"integration/proxy/",

@@ -56,7 +56,7 @@ def shared():
     with cluster_directory() as path, S3Server() as store:
         cluster = TwoPageserverCluster.__new__(TwoPageserverCluster)
         try:
-            cluster.__init__(path, init_options=s3_options(store, path))
+            cluster.__init__(path, init_options=[*s3_options(store, path), "--initial-shards", "1"])  # One project must avoid pageserver 1.
             link_cached_initdb_images(cluster.repo / "pageserver_2" / "initdb_cache")
             cluster.create_tenant("--pageserver", "1")
             healthy = cluster.api.project(name="healthy")

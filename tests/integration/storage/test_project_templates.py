@@ -38,6 +38,7 @@ def assert_started_from_template(project, database, role):
     assert_usable(project)
 
 
+@pytest.mark.one_shard("shards rewrite the template's layer")
 def test_projects_share_a_layer_but_no_identity_and_no_password(api):
     first, second = projects = api.project(), api.project()
     assert_started_from_template(first, "neondb", "neondb_owner")
