@@ -119,7 +119,7 @@ def connect_with_key(secret_key, host, port):
 
 
 def exchange(connection, path, body, headers=None):
-    connection.request("POST", path, json.dumps(body), headers or {})
+    connection.request("POST", path, None if body is None else json.dumps(body), headers or {})
     response = connection.getresponse()
     return types.SimpleNamespace(status=response.status, text=response.read().decode())
 
@@ -132,7 +132,7 @@ def report_with(cluster, secret_key, node, token=""):
 def status_at_safekeeper(cluster, secret_key, token):
     """Returns 401 if the safekeeper of node b does not accept the token from the owner of this key, and otherwise 404."""
     with connect_with_key(secret_key, cluster.hosts["b"], 7676) as (connection, _):
-        return exchange(connection, "/v1/nothing", {}, {"Authorization": f"Bearer {token}"}).status
+        return exchange(connection, "/v1/nothing", None, {"Authorization": f"Bearer {token}"}).status
 
 
 def test_enable_keeps_the_data_and_the_addresses_of_running_endpoints(cluster):
@@ -377,7 +377,7 @@ def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
     cluster.wait_until_healthy()
     node, key = cluster.nodes()["d"]["id"], secret_key_of(d)
     tokens = [field_of(path, "token") for path in (d.disk / ".helium/keys/holders").iterdir()]
-    assert [status_at_safekeeper(cluster, key, token) for token in tokens] == [404] * 3
+    wait_until(lambda: [status_at_safekeeper(cluster, key, token) for token in tokens] == [404] * 3, 60, "node b to receive the key of d")
 
     assert "is drained" in cluster.helium("node", "drain", "d")
     assert "up, drained" in cluster.helium("node", "list")
