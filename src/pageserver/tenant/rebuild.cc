@@ -67,7 +67,10 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   const Status others = rebuild_other_shards(checked, safekeepers);
   const auto ids = others ? reset_subtree(checked, safekeepers) : fail(others.error());
   // Shard 0 is about to promise the branches' whole history again, so no successor may start from the former indexes.
-  if (ids && id_.number != 0) HELIUM_TRY(upload_unknown_indexes());
+  if (ids && id_.number != 0) for (const TimelineId& each : *ids) {
+HELIUM_ASSIGN(const auto timeline, find(each));
+HELIUM_TRY(timeline->store()->remote().upload());
+}
   const MutexLock brief_lock(mutex_);
   being_rebuilt_.clear();
   other_shards_->discard_reports();
@@ -77,12 +80,11 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
 // The other shards go first, and get no cutoff for these timelines until shard 0 has given up its own.
 Status Tenant::rebuild_other_shards(const std::vector<TimelineEntry>& entries,
                                     const std::vector<HostPort>& safekeepers) {
-  HELIUM_TRY(bring_shards_in_step());
   {
     const MutexLock lock(mutex_);
     for (const TimelineEntry& entry : entries) being_rebuilt_.insert(entry.id.timeline);
   }
-  HELIUM_TRY(update_other_shards(Urgency::kAlways));  // They then refuse any earlier update that is still in flight.
+  HELIUM_TRY(bring_shards_in_step());  // They then refuse any earlier update that is still in flight.
   nlohmann::json sources = nlohmann::json::array();
   for (const HostPort& source : entries[0].wal_sources(safekeepers)) sources.push_back(to_string(source));
   HELIUM_TRY(call_other_shards(entries[0].timeline->shard_count(),

@@ -198,16 +198,18 @@ Status Tenant::bring_shards_in_step(std::optional<TimelineId> next_promotion) {
   if (map.count() == 1) return {};
   if (map.phase != SplitPhase::kNone)
     return fail(ErrorCode::kUnavailable, "the project is being split", "Try again when the split has ended.");
-  HELIUM_TRY(upload_unknown_indexes());
-  const std::vector<TimelineEntry> before = timelines();
-  HELIUM_TRY(update_other_shards(Urgency::kAlways, next_promotion));
-  TreeDescription tree = describe_tree();
-  HELIUM_TRY(tree.completeness);
-  std::erase_if(tree.timelines, [&](const TimelineUpdate& each) {
-    return !std::ranges::binary_search(before, TenantTimelineId{id(), each.description.id}, {}, &TimelineEntry::id);
-  });
-  for (TimelineUpdate& each : tree.timelines) each.description.shard_count = map.count();
-  return other_shards_->check_in_step(tree.timelines);
+  std::vector<TimelineUpdate> wanted;
+for (const TimelineEntry& entry : timelines()) {
+// The damage that a rebuild repairs may prevent an upload.
+if (const MutexLock lock(mutex_); being_rebuilt_.contains(entry.id.timeline)) continue;
+if (is_withheld(entry.id.timeline)) continue;
+HELIUM_ASSIGN(const auto timeline, find(entry.id.timeline));
+if (!timeline->store()->remote().uploaded_summary()) HELIUM_TRY(timeline->store()->remote().upload());
+wanted.push_back({{entry.id.timeline, entry.ancestor_id, timeline->start_lsn(), map.count()}});
+}
+HELIUM_TRY(update_other_shards(Urgency::kAlways, next_promotion));
+std::erase_if(wanted, [&](const TimelineUpdate& each) { return !find_entry(each.description.id); });
+return other_shards_->check_in_step(wanted);
 }
 
 void Tenant::wait_until_copied(const TimelineId& root, const std::atomic<bool>& canceled) {
@@ -217,12 +219,7 @@ void Tenant::wait_until_copied(const TimelineId& root, const std::atomic<bool>& 
   }
 }
 
-Status Tenant::upload_unknown_indexes() {
-  for (const TimelineEntry& entry : timelines())
-    if (entry.timeline && !entry.timeline->store()->remote().uploaded_summary())
-      HELIUM_TRY(entry.timeline->store()->remote().upload());
-  return {};
-}
+
 
 // --- The map and splits ---
 

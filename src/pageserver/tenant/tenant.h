@@ -231,7 +231,6 @@ class Tenant {
   Status update_shard(const ShardId& shard, Urgency urgency, std::optional<TimelineId> next_promotion);
   Result<bool> narrow_copied_trees(const ShardMap& map);
   Status bring_shards_in_step(std::optional<TimelineId> next_promotion = std::nullopt);
-  Status upload_unknown_indexes();
   Status load_shard_map();
   Status store_shard_map(const ShardMap& map) REQUIRES(shard_map_mutex_);
   Status check_may_commit() const;
