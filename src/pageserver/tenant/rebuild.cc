@@ -67,10 +67,11 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   const Status others = rebuild_other_shards(checked, safekeepers);
   const auto ids = others ? reset_subtree(checked, safekeepers) : fail(others.error());
   // Shard 0 is about to promise the branches' whole history again, so no successor may start from the former indexes.
-  if (ids && id_.number != 0) for (const TimelineId& each : *ids) {
-HELIUM_ASSIGN(const auto timeline, find(each));
-HELIUM_TRY(timeline->store()->remote().upload());
-}
+  if (ids && id_.number != 0)
+    for (const TimelineId& each : *ids) {
+      HELIUM_ASSIGN(const auto timeline, find(each));
+      HELIUM_TRY(timeline->store()->remote().upload());
+    }
   const MutexLock brief_lock(mutex_);
   being_rebuilt_.clear();
   other_shards_->discard_reports();
