@@ -26,7 +26,7 @@ def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machin
     new.sql("CREATE TABLE t AS SELECT generate_series(1, 10000) AS x")
     for host in (b, c):
         wait_until(lambda: list(host.disk.glob(f".helium/safekeepers/*/{new.project_id}")), 60, f"the timeline on {host.name}")
-    assert list(b.disk.glob(f".helium/pageserver_2/tenants/{new.project_id}"))
+    assert list(b.disk.glob(f".helium/pageserver_2/tenants/{new.project_id}*"))
     c.crash()
     new.sql("INSERT INTO t VALUES (0)")
     cluster.reboot(c)

@@ -62,6 +62,7 @@ def frozen(cluster, daemon):
         os.kill(pid, signal.SIGCONT)
 
 
+@pytest.mark.one_shard("it counts the downloads of an otherwise empty pageserver")
 def test_a_secondary_follows_the_heat_map_and_its_attach_downloads_almost_nothing(two):
     main = cold_endpoint(two)
     main.stop()
@@ -158,6 +159,7 @@ def test_a_secondary_stays_within_half_of_the_disk_budget(make_cluster_of):
     assert 0 < status["resident_bytes"] <= 1 << 20 < status["wanted_bytes"]
 
 
+@pytest.mark.one_shard("it writes the routes by hand")
 def test_all_kinds_of_computes_leave_a_silent_pageserver_for_the_next_one(two):
     two.expect_log("no longer belongs to this pageserver")
     main = cold_endpoint(two)

@@ -333,7 +333,7 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster, size):
 
     # tenant create: an unfinished creation is listed, and the next control plane finishes it.
     def known(json_list):
-        return sorted(tenant.get("tenant_id") or tenant["id"] for tenant in json_list)
+        return sorted({tenant.get("tenant_id") or tenant["id"].partition("-")[0] for tenant in json_list})
     step, created = 1, set()
     while cluster.crashes_during("tenant", "create", "--set-default", command_dies_at_step=step):
         listed = json.loads(cluster.helium("tenant", "list", "--json"))

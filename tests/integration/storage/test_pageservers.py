@@ -50,6 +50,7 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
     assert "problems: 0" in two.helium("fsck")
 
 
+@pytest.mark.one_shard("the shards that have not begun to move would need the killed pageserver")
 def test_a_compute_finds_the_new_pageserver_by_itself_after_an_interrupted_move(two):
     with load(cold_endpoint(two)) as wait_for_progress:
         two.interrupt_move(2, once=lambda: two.states(2))

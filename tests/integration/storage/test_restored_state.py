@@ -18,7 +18,7 @@ import psycopg
 import pytest
 
 from harness.control_plane import ControlPlaneCluster
-from harness.cluster import Cluster, parse_lsn, pid_alive, wait_until
+from harness.cluster import SHARDS, Cluster, parse_lsn, pid_alive, wait_until
 from harness.directories import cluster_directory
 
 SK1, SK2, SK3 = SAFEKEEPERS = [f"safekeepers/sk{n}" for n in (1, 2, 3)]
@@ -240,6 +240,8 @@ def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_wh
     refusal = cluster.expect_error("endpoint", "start", "main")
     assert "has not reached the object store" in refusal
     os.unlink(re.search(r"delete '([^']*)'", refusal).group(1))
+    for _ in range(SHARDS - 1):
+        os.unlink(re.search(r"delete '([^']*)'", cluster.expect_error("endpoint", "start", "main")).group(1))
     main.start()
     main.sql("INSERT INTO t VALUES (5)")
     replica.start()
