@@ -228,6 +228,7 @@ Status Tenant::store_shard_map(const ShardMap& map) {
   if (stored) stored = stores_.remote()->confirm_ownership();
   if (!stored)
     stored = fail(ErrorCode::kUnavailable, "could not store the shard map: " + stored.error().message, "Try again.");
+  if (stored) (void)options_.store.disk->replace_file(dir(options_, id_) / "shard_map", encode_shard_map(map));
   other_shards_->set_map(stored ? Result<ShardMap>(map) : fail(stored.error()));
   return stored;
 }
@@ -237,6 +238,12 @@ Status Tenant::load_shard_map() {
   const MutexLock lock(shard_map_mutex_);
   if (other_shards_->map()) return {};
   Result<ShardMap> map = stores_.remote() ? read_shard_map(*options_.object_store, id()) : ShardMap();
+  const ShardMap local =
+      decode_shard_map(options_.store.disk->read_all(dir(options_, id_) / "shard_map").value_or(Bytes()))
+          .value_or(ShardMap());
+  // An order to attach uploads what a new or outdated object store lacks.
+  const bool is_lost = stores_.remote() && map && map->epoch < local.epoch && attach_mode_ == AttachMode::kTakeOver;
+  if (is_lost) map = local;
   for (const TimelineEntry& entry : timelines())
     if (map && entry.timeline && entry.timeline->shard_count() > map->serving_count())
       map = fail(ErrorCode::kCorrupt,
@@ -248,6 +255,7 @@ Status Tenant::load_shard_map() {
     ++map->epoch;  // A commit or cancellation that is still in flight must not take effect unnoticed.
     return store_shard_map(*map);
   }
+  if (map && (is_lost || map->epoch > local.epoch)) return store_shard_map(*map);
   other_shards_->set_map(map);
   HELIUM_TRY(std::move(map));
   return {};
