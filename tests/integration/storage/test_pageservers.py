@@ -16,6 +16,7 @@ from harness.cluster import freeze, link_cached_initdb_images, parse_lsn, wait_u
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
 pytestmark = pytest.mark.cold
+needs_empty_second = pytest.mark.one_shard("pageserver 2 must be empty at first")
 
 
 @pytest.fixture
@@ -60,6 +61,7 @@ def test_a_compute_finds_the_new_pageserver_by_itself_after_an_interrupted_move(
         assert "has tenant" in two.expect_error("pageserver", "remove", "2")
 
 
+@needs_empty_second
 def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_layers(two):
     two.expect_log("the file is missing")
     cold_endpoint(two).stop()
@@ -94,7 +96,7 @@ def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two)
     two.expect_log("is missing")
     two.kill("ps1")
     two.helium("pageserver", "drain", "1")
-    for path in [*two.stored("layers", two.main_id), *two.repo.glob("pageserver_2/tenants/**/layers/*")]:  # The latter are hard links.
+    for path in [*two.stored("layers", two.main_id), *two.repo.glob(f"pageserver_2/tenants/{two.tenant_id}/**/layers/*")]:  # The latter are hard links.
         path.unlink()
     assert "keeps its files" in two.run("pageserver", "start", "1").stderr
     two.migrate(1)
@@ -151,6 +153,7 @@ def test_a_deletion_ends_although_its_pageserver_has_died(two):
     two.helium("pageserver", "remove", "1")
 
 
+@needs_empty_second
 def test_a_dead_pageserver_is_replaced_and_does_not_reclaim_its_tenants(two):
     main = cold_endpoint(two)
     link_cached_initdb_images(two.repo / "pageserver_2" / "initdb_cache")
@@ -177,6 +180,7 @@ def test_a_dead_pageserver_is_replaced_and_does_not_reclaim_its_tenants(two):
     assert two.placement() == {2: 2, 3: 1}
 
 
+@needs_empty_second
 def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     two.expect_log("no longer belongs to this pageserver")
     tenant, timeline = f"/v1/tenant/{two.tenant_id}", two.timeline_path()
@@ -221,6 +225,7 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
 
 
 @pytest.mark.parametrize("obstacle", ["directory", pytest.param("port", marks=pytest.mark.long)])
+@needs_empty_second
 def test_a_pageserver_that_cannot_start_does_not_affect_other_tenants(two, obstacle):
     main = two.endpoint()
     two.stop()
