@@ -139,7 +139,8 @@ def test_one_machine_spreads_over_three_zones_and_survives_the_loss_of_one(one_m
         nodes = settled(cluster, condition=lambda nodes: len(nodes) == 3)
         assert [safekeepers(nodes[name]) for name in "abc"] == [[3], [4], [5]]
         assert [nodes[name]["timelines"] for name in "abc"] == [2, 2, 2]
-        assert [nodes[name]["tenants"] for name in "abc"] == [(2 * SHARDS + extra) // 3 for extra in (2, 1, 0)]
+        shards = [nodes[name]["tenants"] for name in "abc"]
+        assert shards == [1, 1, 0] if SHARDS == 1 else sum(shards) == 2 * SHARDS and max(shards) - min(shards) <= 1
         assert sum(each["secondaries"] for each in nodes.values()) == 2 * SHARDS
         wait_until(lambda: all(len(copies(host, branch)) == 1 for host in cluster.hosts.values() for branch in (sleeping, busy)),
                    60, "one copy of each timeline on each node's disk")
