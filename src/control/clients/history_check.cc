@@ -71,6 +71,15 @@ HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const Tenan
   return verdict;
 }
 
+// Falls back to shard 0 alone if the tenant has others.
+Result<CombinedTimeline> or_on_shard_zero(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                          const Result<CombinedTimeline>& on_all_shards) {
+  const state::TenantConfig* tenant = config.find_tenant(id.tenant);
+  if (on_all_shards || tenant == nullptr || tenant->shard_map.serving_count() == 1) return on_all_shards;
+  HELIUM_ASSIGN(const PageserverTimeline first, pageserver_timeline(config, id.tenant, id.timeline));
+  return combine_shards({&first, 1});
+}
+
 std::string tenant_option(const state::ClusterConfig& config, const TenantId& tenant) {
   // The user's shell may select another project than the default one.
   return config.tenants.size() == 1 ? "" : " --tenant-id " + to_string(tenant);
@@ -195,14 +204,20 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
                          const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, tenant, timeline).members;
-  HELIUM_ASSIGN(const CombinedTimeline pageserver, timeline_on_all_shards(config, id));
+  // A primary is elected even while another shard is down, so stale safekeepers must catch up in that case too.
+  const Result<CombinedTimeline> on_all_shards = timeline_on_all_shards(config, id);
+  HELIUM_ASSIGN(const CombinedTimeline pageserver, or_on_shard_zero(config, id, on_all_shards));
   const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
   if (latest_term != nullptr) {
     *latest_term = pageserver.latest_term;
     for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
   }
   const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, members, pageserver, responses);
-  if (verdict.kind == HistoryVerdict::Kind::kConsistent) return {};
+  if (verdict.kind == HistoryVerdict::Kind::kConsistent) return without_value(on_all_shards);
+  if (verdict.kind == HistoryVerdict::Kind::kConflict && !on_all_shards)
+    return fail(ErrorCode::kExists,
+                fmt::format("the safekeepers of branch '{}' were put back to an earlier state", timeline.branch_name),
+                "Start all pageservers, and run 'helium doctor'.");
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
 
@@ -216,7 +231,7 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
     std::set<uint64_t> stale(verdict.stale.begin(), verdict.stale.end());
     for (const SafekeeperTimeline& each : query_safekeepers(config, members, id))
       if (each.flush_lsn >= verdict.commit_lsn) stale.erase(each.safekeeper_id);
-    if (!is_quorum(donor.membership, stale)) return {};
+    if (!is_quorum(donor.membership, stale)) return without_value(on_all_shards);
     for (const uint64_t member : stale) {
       if (const Status done = catch_up_safekeeper(config, member, id, donor, verdict.commit_lsn); !done)
         cause = ": " + done.error().message;

@@ -207,3 +207,16 @@ def test_a_lost_map_or_shard_is_found_and_repaired(make_cluster_of, temp_dir):
     cluster.expect_log("its shard map lists")
     assert "NOT RESTORED" in cluster.run(*project.restore, "--accept-loss", "--skip-damaged", check=False).stdout
     assert {path.parts[-4] for path in project.store.glob("tenants/*/index/*/*")} == set(shards)
+
+
+def test_the_history_is_checked_before_an_election_while_a_shard_is_missing(make_cluster_of, temp_dir):
+    project = Project(make_cluster_of, temp_dir, shards=2)
+    cluster, other = project.cluster, project.shards()[1]
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.api("POST", project.main.endpoint + "/suspend")
+    cluster.helium("safekeeper", "stop", "1")
+    shutil.rmtree(cluster.repo / "safekeepers" / "sk1" / project.id)
+    cluster.helium("safekeeper", "start", "1")
+    project.call("POST", other, "detach")
+    refusal = project.failure("endpoint", "start", project.main.endpoint_id)
+    assert "were put back" in refusal and "--lsn" not in refusal

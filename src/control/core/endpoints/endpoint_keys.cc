@@ -37,8 +37,9 @@ Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoi
     // The new start number must exceed that of every earlier primary. The local counter and the safekeepers may both
     // have been restored from older copies, so also derive a lower bound from the pageserver's latest term.
     const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
-    const uint64_t term =
-        clients::pageserver_timeline(cluster.config, id).value_or(clients::PageserverTimeline()).latest_term;
+    const uint64_t term = clients::pageserver_timeline(cluster.config, id.tenant, id.timeline)
+                              .value_or(clients::PageserverTimeline())
+                              .latest_term;
     highest_known =
         std::max({highest_known, latest_start_at_safekeepers(cluster.config, id), term / wire::kTermsPerStart});
   }

@@ -215,7 +215,7 @@ Status delete_data(state::Cluster& cluster, const TenantTimelineId& id, Timeout 
 }
 
 bool is_still_served(const state::ClusterConfig& config, const TenantTimelineId& id) {
-  if (id.timeline.is_valid()) return clients::pageserver_timeline(config, id).has_value();
+  if (id.timeline.is_valid()) return clients::pageserver_timeline(config, id.tenant, id.timeline).has_value();
   return clients::call_pageserver(config, "GET", clients::tenant_path(id.tenant) + "/timeline").has_value();
 }
 
