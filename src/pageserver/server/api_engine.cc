@@ -261,8 +261,7 @@ Result<StoredWalProgress> decode_stored_wal_progress(const json& response) {
   return progress;
 }
 
-// Ingests WAL from the object store for about two seconds. The client repeats the request until it is done. Shard 0
-// includes the new shards of a running split, because they have no other source for this WAL either.
+// Ingests WAL from the object store for about two seconds. The client repeats the request until it is done.
 Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
   HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(request.params.at("timeline_id")));
@@ -278,6 +277,10 @@ Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
   HELIUM_TRY(fields.status());
   if (!tenants.options().object_store) return fail(ErrorCode::kInvalid, "this pageserver has no object store");
   HELIUM_ASSIGN(const ShardsStatus status, tenant->shard_id().number == 0 ? tenant->shards_status() : ShardsStatus());
+  // A new shard may lack WAL that only the layers of the others still have. The recovery would then drop those commits.
+  if (status.map.phase == SplitPhase::kCopying)
+    return fail(ErrorCode::kInvalid, "a branch cannot be recovered while its project is being split",
+                fmt::format("Run 'helium project split {} --cancel', and repeat this command.", tenant->id()));
   const ShardCall call{"POST", fmt::format("/timeline/{}/ingest_stored_wal", id), body, std::chrono::hours(6)};
   std::vector<StoredWalProgress> shards(status.map.count());
   HELIUM_TRY(for_each_concurrently(shards.size(), shards.size(), [&](size_t number) -> Status {

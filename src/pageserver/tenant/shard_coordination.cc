@@ -241,8 +241,8 @@ Status Tenant::load_shard_map() {
   const ShardMap local =
       decode_shard_map(options_.store.disk->read_all(dir(options_, id_) / "shard_map").value_or(Bytes()))
           .value_or(ShardMap());
-  // An order to attach uploads what a new or outdated object store lacks.
-  const bool is_lost = stores_.remote() && map && map->epoch < local.epoch && attach_mode_ == AttachMode::kTakeOver;
+  // The local copy is written second, so a store with an older map has lost one.
+  const bool is_lost = stores_.remote() && map && map->epoch < local.epoch;
   if (is_lost) map = local;
   for (const TimelineEntry& entry : timelines())
     if (map && entry.timeline && entry.timeline->shard_count() > map->serving_count())

@@ -4,6 +4,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import urllib.error
 
 import pytest
 
@@ -220,3 +221,23 @@ def test_the_history_is_checked_before_an_election_while_a_shard_is_missing(make
     project.call("POST", other, "detach")
     refusal = project.failure("endpoint", "start", project.main.endpoint_id)
     assert "were put back" in refusal and "--lsn" not in refusal
+
+
+def test_a_split_neither_shortens_a_recovery_nor_is_undone_by_a_lost_map(make_cluster_of, temp_dir):
+    project = Project(make_cluster_of, temp_dir, shards=1)
+    cluster = project.cluster
+    cluster.api("POST", project.main.endpoint + "/suspend")
+    cluster.helium("control", "stop")
+    project.call("POST", project.id, "split", {"epoch": 0, "shards": 2})
+    project.call("POST", project.shards()[1], "attach")
+    wait_until(lambda: project.status()["is_ready"], 90, "the new shard", 0.2)
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        project.call("POST", project.id, f"timeline/{project.timeline}/ingest_stored_wal")
+    committed = project.call("POST", project.id, "split/commit", {"epoch": 1})["map"]
+    cluster.kill("pageserver")
+    stored = project.store / "shards" / project.id / "00000002"
+    content = stored.read_bytes()
+    stored.unlink()
+    cluster.start_daemon("pageserver")
+    wait_until(stored.exists, what="the upload of the map")
+    assert committed["phase"] == "switching" and stored.read_bytes() == content
