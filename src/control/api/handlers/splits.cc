@@ -33,8 +33,6 @@ json show_split(Call& call) {
   const state::TenantConfig& tenant = call.project();
   const control::Split split = or_throw(control::load_split(call.cluster, tenant.id));
   if (split.status == control::SplitStatus::kNone) reject_request(kObjectNotFound, "the project has never been split");
-  // No reconciler runs after `helium start --no-endpoints`, so a client that waits also advances the split.
-  if (split.is_running()) controller::continue_split(call.engine, tenant.id);
   json view{{"status", enum_name(split.status)},
             {"former_shards", split.former_shards},
             {"shards", split.shards},
@@ -54,12 +52,14 @@ json post_split(Call& call) {
   const int64_t count = call.body["shards"].required().integer(-kJsonIntegerMax, kJsonIntegerMax, 0);
   or_throw(controller::request_split(call.cluster, id, count));
   call.audit_details["shards"] = std::to_string(count);
+  controller::continue_split(call.engine, id);
   return show_split(call);
 }
 
 json delete_split(Call& call) {
   const TenantId id = call.project().id;
   or_throw(control::cancel_split(call.cluster, id));
+  controller::continue_split(call.engine, id);
   return show_split(call);
 }
 
