@@ -37,20 +37,20 @@ Result<nlohmann::json> ShardClient::send(const std::string& address, const Shard
 
 Result<nlohmann::json> ShardClient::call(const ShardId& shard, const ShardCall& call) {
   MutexLock lock(mutex_);
-  const std::string known = addresses_[shard];
+  std::string known = addresses_[shard];
   lock.unlock();
   Result<nlohmann::json> response =
       known.empty() ? fail(ErrorCode::kUnavailable, "no pageserver has attached it") : send(known, shard, call);
-  if (response) return response;
-  const Result<layer::Claim> claim = layer::RemoteTenant(store_, shard).newest_claim();
-  if (!claim && known.empty()) response = fail(ErrorCode::kUnavailable, claim.error().message);
-  if (claim && !claim->address.empty() && claim->address != known) {
+  while (!response) {
+    const Result<layer::Claim> claim = layer::RemoteTenant(store_, shard).newest_claim();
+    if (!claim && known.empty()) response = fail(ErrorCode::kUnavailable, claim.error().message);
+    if (!claim || claim->address.empty() || claim->address == known) break;
     lock.lock();
-    addresses_[shard] = claim->address;
+    addresses_[shard] = known = claim->address;
     lock.unlock();
-    response = send(claim->address, shard, call);
-    if (response) return response;
+    response = send(known, shard, call);
   }
+  if (response) return response;
   Error error = std::move(response).error();
   if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kTimeout) error.code = ErrorCode::kUnavailable;
   error.message = fmt::format("shard {}: {}", shard.number, error.message);

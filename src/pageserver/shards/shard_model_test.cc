@@ -390,7 +390,7 @@ TEST(ShardClient, ALongCallFollowsAFailover) {
     if (address == "hangs" && layer::RemoteTenant(store, id).claim({2, "2", 0, "works"})) ended.wait();
     return Result<nlohmann::json>(nlohmann::json(address));
   });
-  EXPECT_EQ(*client.call(shard, {"PUT", "/upload", nullptr, std::chrono::hours(1)}), "works");
+  EXPECT_EQ(client.call(shard, {"PUT", "/upload", nullptr, std::chrono::hours(1)}).value_or("failed"), "works");
 }
 
 TEST(ShardModel, FindsEachPlantedBug) {
