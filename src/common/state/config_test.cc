@@ -27,7 +27,7 @@ ClusterConfig sample() {
   config.storage_broker.advertised = {"10.0.0.7", 1};
   config.pageservers.push_back({3, 64002, 9900, HostPort{"10.0.0.8", 2}, "10GB", "2GB"});
   config.last_pageserver_id = 4;
-  TenantConfig tenant{random_id<TenantId>(), {}, 3, 3, {1}};
+  TenantConfig tenant{random_id<TenantId>(), {}, {{3, 3, {1}}}};
   TimelineConfig main{random_id<TimelineId>(), "main", std::nullopt, Lsn(0x16B5A50), 15,
                       "7300000000000000001",   1,      {1, 2, 3},    {1, 3}};
   TimelineConfig branch = main;

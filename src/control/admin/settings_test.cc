@@ -13,7 +13,7 @@ TEST(Settings, EachAcceptsItsDefaultAndChangesNoOther) {
     EXPECT_TRUE(setting.set(config, setting.get(defaults))) << setting.name;
     EXPECT_TRUE(config == defaults) << setting.name;
     int changes = 0;
-    for (const char* text : {"/some/path", "12345", "123", "3GB", "36h", "10.0.0.0/8,10.1.1.1", "true", "false"}) {
+    for (const char* text : {"/some/path", "12345", "123", "4", "3GB", "36h", "10.0.0.0/8,10.1.1.1", "true", "false"}) {
       if (!setting.set(config, text) || config == defaults) continue;
       ++changes;
       state::ClusterConfig copy;
