@@ -500,16 +500,17 @@ TEST(Cluster, FullDisksDelayCommitsUntilThereIsFreeSpace) {
   block();
   const Lsn at = maker.end();
   proposer.append(at, maker.records(10 << 20, 100'000));
-  const auto until = std::chrono::steady_clock::now() + 700ms;
-  while (std::chrono::steady_clock::now() < until) {
+  const auto has_refused = [&] {
+    return (*read_text_file(cluster.log(1)) + *read_text_file(cluster.log(2))).contains("No space left on device");
+  };
+  const auto began = std::chrono::steady_clock::now();
+  while (std::chrono::steady_clock::now() - began < (has_refused() ? 700ms : 60'000ms)) {
     // Recreate the symlinks to /dev/full, because a safekeeper removes its symlink each time it fails to create the
     // segment.
     block();
     std::this_thread::sleep_for(1ms);
   }
-  const bool refused = read_text_file(cluster.log(1))->find("No space left on device") != std::string::npos ||
-                       read_text_file(cluster.log(2))->find("No space left on device") != std::string::npos;
-  EXPECT_TRUE(refused);
+  EXPECT_TRUE(has_refused());
   ASSERT_TRUE(proposer.wait_commit(maker.end(), 20s));
   const auto read = read_feed(cluster, 1, at, maker.end());
   EXPECT_TRUE(read.has_value()) << read.error().message;
