@@ -6,7 +6,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# These two sections are used only when the cluster is created. Afterwards, use 'helium config set'.
+# Except for keysSecret, these two sections are used only when the cluster is created. Afterwards, use
+# 'helium config set' or 'helium store move'.
 objectStore:
   url: ""  # Required: s3://BUCKET/PREFIX
   endpoint: ""  # Required: https://HOST[:PORT]
