@@ -1,7 +1,6 @@
 #include "common/object_store/encryption/frames.h"
 
 #include <fmt/format.h>
-#include <openssl/evp.h>
 #include <openssl/rand.h>
 
 #include <algorithm>
@@ -17,6 +16,23 @@ constexpr size_t kFrameKeyIdAt = 4, kFrameSaltAt = 12, kFrameChecksumAt = 36;
 
 uint32_t frame_header_checksum(std::string_view binding, ByteView header) {
   return crc32c(as_bytes(std::string(as_text(header.first(kFrameChecksumAt))).append(binding)));
+}
+
+using FrameHeaderBytes = std::array<std::byte, kFrameHeaderBytes>;
+
+FrameHeaderBytes new_frame_header(uint64_t key_id, std::string_view binding) {
+  FrameHeaderBytes header{};
+  std::ranges::copy(as_bytes(kFrameMagic), header.begin());
+  store<uint64_t>(&header[kFrameKeyIdAt], key_id);
+  fill_with_random_bytes(MutableByteView(header).subspan(kFrameSaltAt, kFrameChecksumAt - kFrameSaltAt));
+  store<uint32_t>(&header[kFrameChecksumAt], frame_header_checksum(binding, header));
+  return header;
+}
+
+std::array<std::byte, AesGcm::kNonceBytes> frame_nonce(uint64_t number) {
+  std::array<std::byte, AesGcm::kNonceBytes> nonce{};
+  store<uint64_t>(nonce.data(), number);
+  return nonce;
 }
 
 std::unexpected<Error> object_is_cut() { return fail(ErrorCode::kCorrupt, "the encrypted object is truncated"); }
@@ -46,40 +62,14 @@ Result<uint64_t> frame_key_id(std::string_view binding, ByteView frames) {
 }
 
 FrameCipher::FrameCipher(const EncryptionKey& key, std::string_view binding, ByteView frames)
-    : context_(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free) {
-  if (frames.empty()) {
-    std::ranges::copy(as_bytes(kFrameMagic), header_.begin());
-    store<uint64_t>(&header_[kFrameKeyIdAt], key.id);
-    fill_with_random_bytes(MutableByteView(header_).subspan(kFrameSaltAt, kFrameChecksumAt - kFrameSaltAt));
-    store<uint32_t>(&header_[kFrameChecksumAt], frame_header_checksum(binding, header_));
-  } else {
-    std::ranges::copy(frames.first(kFrameHeaderBytes), header_.begin());
-  }
-  // This is HKDF with one block of output. The whole header is its salt, so the tags cover the header too.
-  const Sha256::Digest derived = hmac_sha256(hmac_sha256(header_, {key.secret}), {as_bytes(binding), as_bytes("\x01")});
-  CHECK(context_ != nullptr);
-  CHECK(EVP_EncryptInit_ex(context_.get(), EVP_aes_256_gcm(), nullptr, reinterpret_cast<const uint8_t*>(derived.data()),
-                           nullptr) == 1);
-}
-
-bool FrameCipher::apply(bool encrypts, uint64_t number, ByteView from, std::byte* to, std::byte* tag) {
-  EVP_CIPHER_CTX* const cipher = context_.get();
-  uint8_t nonce[12] = {}, no_output[16];
-  store<uint64_t>(nonce, number);
-  int length = 0;
-  return EVP_CipherInit_ex(cipher, nullptr, nullptr, nullptr, nonce, encrypts) == 1 &&
-         (from.empty() ||
-          EVP_CipherUpdate(cipher, reinterpret_cast<uint8_t*>(to), &length,
-                           reinterpret_cast<const uint8_t*>(from.data()), static_cast<int>(from.size())) == 1) &&
-         (encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_GCM_SET_TAG, kFrameTagBytes, tag) == 1) &&
-         EVP_CipherFinal_ex(cipher, no_output, &length) == 1 &&
-         (!encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_GCM_GET_TAG, kFrameTagBytes, tag) == 1);
-}
+    : header_(frames.empty() ? new_frame_header(key.id, binding) : load<FrameHeaderBytes>(frames.data())),
+      // This is HKDF with one block of output. The whole header is its salt, so the tags cover the header too.
+      cipher_(hmac_sha256(hmac_sha256(header_, {key.secret}), {as_bytes(binding), as_bytes("\x01")})) {}
 
 void FrameCipher::encrypt(uint64_t number, ByteView content, MutableByteView frame) {
   CHECK(content.size() <= kFrameContentBytes && frame.size() == content.size() + kFrameOverheadBytes);
   std::ranges::copy(header_, frame.begin());
-  CHECK(apply(true, number, content, &frame[kFrameHeaderBytes], frame.last(kFrameTagBytes).data()));
+  cipher_.encrypt(frame_nonce(number), {}, content, frame.subspan(kFrameHeaderBytes));
 }
 
 Status FrameCipher::decrypt(uint64_t number, ByteView frames, size_t offset, MutableByteView to) {
@@ -92,10 +82,8 @@ Status FrameCipher::decrypt(uint64_t number, ByteView frames, size_t offset, Mut
     const MutableByteView part = to.first(std::min(to.size(), size - skipped));
     const bool is_whole = part.size() == size;
     if (!is_whole) buffer.resize(size);
-    auto tag = load<std::array<std::byte, kFrameTagBytes>>(frame.last(kFrameTagBytes).data());
     if (!std::ranges::equal(frame.first(kFrameHeaderBytes), header_) ||
-        !apply(false, number, frame.subspan(kFrameHeaderBytes, size), is_whole ? part.data() : buffer.data(),
-               tag.data())) {
+        !cipher_.decrypt(frame_nonce(number), {}, frame.subspan(kFrameHeaderBytes), is_whole ? part : buffer)) {
       std::ranges::fill(part, std::byte{0});
       return fail(ErrorCode::kCorrupt,
                   fmt::format("frame {} of the encrypted object was changed or truncated", number));

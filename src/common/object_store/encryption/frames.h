@@ -15,13 +15,11 @@
 #pragma once
 
 #include <array>
-#include <memory>
 #include <string_view>
 
 #include "common/base/bytes.h"
 #include "common/base/result.h"
-
-struct evp_cipher_ctx_st;
+#include "common/object_store/encryption/aes_gcm.h"
 
 namespace helium {
 
@@ -60,10 +58,8 @@ class FrameCipher {
   Status decrypt(uint64_t number, ByteView frames, size_t offset, MutableByteView to);
 
  private:
-  bool apply(bool encrypts, uint64_t number, ByteView from, std::byte* to, std::byte* tag);
-
-  std::array<std::byte, kFrameHeaderBytes> header_{};
-  const std::unique_ptr<evp_cipher_ctx_st, void (*)(evp_cipher_ctx_st*)> context_;
+  const std::array<std::byte, kFrameHeaderBytes> header_;
+  AesGcm cipher_;
 };
 
 Bytes encrypt_object(const EncryptionKey& key, std::string_view binding, ByteView content);

@@ -1,7 +1,6 @@
 #include "control/features/backup/state_object.h"
 
 #include <fmt/format.h>
-#include <openssl/evp.h>
 #include <zstd.h>
 
 #include <charconv>
@@ -10,45 +9,25 @@
 #include "common/auth/random.h"
 #include "common/base/crc32c.h"
 #include "common/base/sha256.h"
+#include "common/object_store/encryption/aes_gcm.h"
 
 namespace helium::backup {
 namespace {
 
 constexpr std::string_view kStateMagic = "HLMSTATE";
 constexpr uint32_t kStateObjectVersion = 1;
-constexpr size_t kNonceSize = 12, kTagSize = 16, kCrcSize = 4;
+constexpr size_t kNonceSize = AesGcm::kNonceBytes, kTagSize = AesGcm::kTagBytes, kCrcSize = 4;
 constexpr size_t kHeaderSize = kStateMagic.size() + 4 + 8 + 8 + 8 + kNonceSize;
 static_assert(kHeaderSize == 48, "stored since format version 1");
 constexpr uint64_t kTextSizeMax = uint64_t{1} << 30;
 constexpr int kCompressionLevel = 3;
 
-enum class Direction { kDecrypt = 0, kEncrypt = 1 };  // The values are OpenSSL's.
-
 std::string name_text(const StateObjectName& name) {
   return fmt::format("{:08x}-{:016x}.{}", name.incarnation, name.sequence, name.is_full ? "full" : "diff");
 }
 
-// Encrypts or decrypts `object` in place. It holds the header, the text and the tag.
-bool apply_cipher(Direction direction, const ClusterKey& key, const StateObjectName& name, MutableByteView object) {
-  const std::unique_ptr<EVP_CIPHER_CTX, void (*)(EVP_CIPHER_CTX*)> owner(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
-  EVP_CIPHER_CTX* cipher = owner.get();
-  const Sha256::Digest derived = hmac_sha256(std::as_bytes(std::span(key.secret)), {as_bytes("helium state backup 1")});
-  const std::string store_key = state_object_key(key.cluster_id, name);
-  const int size = static_cast<int>(object.size() - kHeaderSize - kTagSize);
-  auto* header = reinterpret_cast<uint8_t*>(object.data());
-  uint8_t *text = header + kHeaderSize, *tag = text + size;
-  const bool encrypts = direction == Direction::kEncrypt;
-  int length = 0;
-  return cipher != nullptr &&
-         EVP_CipherInit(cipher, EVP_aes_256_gcm(), reinterpret_cast<const uint8_t*>(derived.data()), text - kNonceSize,
-                        static_cast<int>(direction)) == 1 &&
-         EVP_CipherUpdate(cipher, nullptr, &length, header, kHeaderSize) == 1 &&
-         EVP_CipherUpdate(cipher, nullptr, &length, reinterpret_cast<const uint8_t*>(store_key.data()),
-                          static_cast<int>(store_key.size())) == 1 &&
-         EVP_CipherUpdate(cipher, text, &length, text, size) == 1 &&
-         (encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_GCM_SET_TAG, kTagSize, tag) == 1) &&
-         EVP_CipherFinal_ex(cipher, tag, &length) == 1 &&
-         (!encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_GCM_GET_TAG, kTagSize, tag) == 1);
+AesGcm state_cipher(const ClusterKey& key) {
+  return AesGcm(hmac_sha256(std::as_bytes(std::span(key.secret)), {as_bytes("helium state backup 1")}));
 }
 
 }  // namespace
@@ -96,11 +75,12 @@ Result<Bytes> StateObjectEncoder::finish(const ClusterKey& key, const StateObjec
   header.u64(text_size_);
   header.raw(auth::random_bytes(kNonceSize));
   Bytes bytes = header.take();
-  bytes.insert(bytes.end(), compressed_.begin(), compressed_.end());
-  bytes.resize(bytes.size() + kTagSize + kCrcSize);
+  bytes.resize(kHeaderSize + compressed_.size() + kTagSize + kCrcSize);
   const MutableByteView checked = MutableByteView(bytes).first(bytes.size() - kCrcSize);
-  if (!apply_cipher(Direction::kEncrypt, key, name, checked))
-    return fail(ErrorCode::kInternal, "could not encrypt the state with OpenSSL");
+  const ByteView header_bytes = checked.first(kHeaderSize);
+  state_cipher(key).encrypt(header_bytes.last(kNonceSize),
+                            {header_bytes, as_bytes(state_object_key(key.cluster_id, name))}, compressed_,
+                            checked.subspan(kHeaderSize));
   store<uint32_t>(bytes.data() + checked.size(), crc32c(checked));
   return bytes;
 }
@@ -122,13 +102,14 @@ Result<StateObject> decode_state_object(const ClusterKey& key, const StateObject
   const uint64_t text_size = header.u64();
   if (text_size > kTextSizeMax || checked.size() > 2 * kTextSizeMax - 1)
     return fail(ErrorCode::kCorrupt, "the object is too large");
-  Bytes plain(checked.begin(), checked.end());
-  if (!apply_cipher(Direction::kDecrypt, key, name, plain))
+  Bytes compressed(checked.size() - kHeaderSize - kTagSize);
+  if (!state_cipher(key).decrypt(header.raw(kNonceSize),
+                                 {checked.first(kHeaderSize), as_bytes(state_object_key(key.cluster_id, name))},
+                                 checked.subspan(kHeaderSize), compressed))
     return fail(ErrorCode::kInvalid, "the key does not decrypt the object",
                 "Use the key that 'helium cluster key' printed for this cluster.");
   object.text.resize(text_size);
-  if (ZSTD_decompress(object.text.data(), text_size, plain.data() + kHeaderSize,
-                      plain.size() - kHeaderSize - kTagSize) != text_size)
+  if (ZSTD_decompress(object.text.data(), text_size, compressed.data(), compressed.size()) != text_size)
     return fail(ErrorCode::kCorrupt, "the object's text cannot be decompressed");
   return object;
 }
