@@ -30,13 +30,7 @@ constexpr int kMarkerReadAttempts = 3;
 
 constexpr std::string_view kRevokedIdentity = "revoked";  // The dir_identity of a record that no directory owns.
 
-std::string marker_owner(const std::string& cluster_id, uint64_t node) {
-  return node != 0 ? fmt::format("{}-node-{}", cluster_id, node) : cluster_id;
-}
-
-std::string marker_owner(const Marker::Options& options) { return marker_owner(options.cluster.id, options.node); }
-
-std::string marker_prefix(const std::string& cluster_id) { return "markers/" + cluster_id + "/"; }
+std::string own_marker_prefix(const Marker::Options& options) { return marker_prefix(options.cluster.id, options.node); }
 
 std::string marker_name(MarkerVersion version) {
   return fmt::format("{:08x}-{:016x}", version.incarnation, version.counter);
@@ -61,8 +55,7 @@ std::string marker_checksum_line(std::string_view text) {
 }
 
 // Returns the versions of the store's records in ascending order.
-Result<std::vector<MarkerVersion>> list_marker_versions(ObjectStore& store, const std::string& cluster_id) {
-  const std::string prefix = marker_prefix(cluster_id);
+Result<std::vector<MarkerVersion>> list_marker_versions(ObjectStore& store, const std::string& prefix) {
   HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(prefix));
   std::vector<MarkerVersion> versions;
   for (const ObjectInfo& object : objects) {
@@ -207,12 +200,16 @@ Result<MarkerRecord> decode_marker(std::string_view text) {
   return record;
 }
 
+std::string marker_prefix(const std::string& cluster_id, uint64_t node) {
+  return node != 0 ? fmt::format("markers/{}-node-{}/", cluster_id, node) : fmt::format("markers/{}/", cluster_id);
+}
+
 Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node) {
-  const std::string owner = marker_owner(cluster_id, node);
+  const std::string prefix = marker_prefix(cluster_id, node);
   for (int attempt = 1;; ++attempt) {
-    HELIUM_ASSIGN(const std::vector<MarkerVersion> versions, list_marker_versions(store, owner));
+    HELIUM_ASSIGN(const std::vector<MarkerVersion> versions, list_marker_versions(store, prefix));
     if (versions.empty()) return std::nullopt;
-    const std::string key = marker_prefix(owner) + marker_name(versions.back());
+    const std::string key = prefix + marker_name(versions.back());
     const Result<Bytes> content = store.get(key);
     // The record may have been superseded and removed since the listing.
     if (!content && content.error().code == ErrorCode::kNotFound && attempt < kMarkerReadAttempts) continue;
@@ -237,7 +234,7 @@ Status revoke_marker(ObjectStore& store, const std::string& cluster_id, uint64_t
   // A node never changes its incarnation, so the last one is above all of its records, including later ones.
   const MarkerRecord record{
       .version = {UINT32_MAX, 1}, .dir_identity = std::string(kRevokedIdentity), .time = marker_clock_now()};
-  const Status put = store.put(marker_prefix(marker_owner(cluster_id, node)) + marker_name(record.version),
+  const Status put = store.put(marker_prefix(cluster_id, node) + marker_name(record.version),
                                as_bytes(encode_marker(record)), PutMode::kIfAbsent);
   return put || put.error().code == ErrorCode::kExists ? Status() : put;
 }
@@ -345,7 +342,7 @@ Result<MarkerRecord> Marker::save_local(MarkerRecord record) const {
 Status Marker::publish(const MarkerRecord& record) const {
   // The process that saved the record may not have done this yet.
   HELIUM_TRY(sync_dir(SharedDir(local_dir()).path()));
-  const Status put = store_->put(marker_prefix(marker_owner(options_)) + marker_name(record.version),
+  const Status put = store_->put(own_marker_prefix(options_) + marker_name(record.version),
                                  as_bytes(encode_marker(record)), PutMode::kIfAbsent);
   // An existing record may be the same one. The caller finds out with read_if_owner().
   return put || put.error().code == ErrorCode::kExists ? Status() : put;
@@ -355,10 +352,10 @@ void Marker::remove_old_records() const {
   const std::vector<MarkerVersion> local = local_versions().value_or(std::vector<MarkerVersion>());
   if (local.size() < 2 * kRetainedMarkerRecords) return;
   const MarkerVersion first_retained = local[local.size() - kRetainedMarkerRecords];
-  const auto stored = list_marker_versions(*store_, marker_owner(options_)).value_or(std::vector<MarkerVersion>());
+  const auto stored = list_marker_versions(*store_, own_marker_prefix(options_)).value_or(std::vector<MarkerVersion>());
   std::vector<std::string> keys;
   for (size_t i = 0; i + kRetainedMarkerRecords < stored.size(); ++i)
-    keys.push_back(marker_prefix(marker_owner(options_)) + marker_name(stored[i]));
+    keys.push_back(own_marker_prefix(options_) + marker_name(stored[i]));
   (void)store_->remove_many(keys);  // A later call removes what is left.
   // This also removes the temporary files of crashed processes, whose names begin with their version.
   const SharedDir dir(local_dir());
@@ -426,7 +423,7 @@ Status Marker::renew(bool is_stopping) {
 // This cannot make a fenced directory the owner. Within the incarnation, the owner's records have taken the next name,
 // or `local` was removed. A record of a later incarnation stays the highest.
 Result<bool> Marker::extend(const MarkerRecord& local) {
-  const auto key = [&](MarkerVersion version) { return marker_prefix(marker_owner(options_)) + marker_name(version); };
+  const auto key = [&](MarkerVersion version) { return own_marker_prefix(options_) + marker_name(version); };
   const Result<Bytes> takeover = store_->get(key({options_.node != 0 ? UINT32_MAX : local.version.incarnation + 1, 1}));
   if (takeover) return false;
   if (takeover.error().code != ErrorCode::kNotFound) return fail(takeover.error());
@@ -463,7 +460,7 @@ Result<uint32_t> Marker::take_over() {
   const MoveRecords moves(*store_, options_.cluster.id);
   HELIUM_TRY(moves.check_has_not_moved());
   HELIUM_ASSIGN(const std::vector<MarkerVersion> local, local_versions());
-  HELIUM_ASSIGN(const std::vector<MarkerVersion> stored, list_marker_versions(*store_, marker_owner(options_)));
+  HELIUM_ASSIGN(const std::vector<MarkerVersion> stored, list_marker_versions(*store_, own_marker_prefix(options_)));
   const MarkerVersion current = stored.empty() ? MarkerVersion() : stored.back();
   const uint32_t incarnation = std::max({1u, current.incarnation, local.empty() ? 0u : local.back().incarnation}) + 1;
   HELIUM_ASSIGN(const MarkerRecord record,

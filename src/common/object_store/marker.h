@@ -51,7 +51,9 @@ struct MarkerRecord {
 std::string encode_marker(const MarkerRecord& record);
 Result<MarkerRecord> decode_marker(std::string_view text);
 
-// Returns the current record, or nullopt if the store has none. It only reads. See Marker::Options for `node`.
+// Returns the prefix of the keys of a marker's records. See Marker::Options for `node`.
+std::string marker_prefix(const std::string& cluster_id, uint64_t node);
+// Returns the current record, or nullopt if the store has none. It only reads.
 Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node = 0);
 // Returns the nodes that have a marker of their own, in ascending order.
 Result<std::vector<uint64_t>> list_node_markers(ObjectStore& store, const std::string& cluster_id);

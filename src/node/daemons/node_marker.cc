@@ -61,9 +61,8 @@ Status copy_marker_to_move_target(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const auto target, open_finished_move_target(cluster));
   if (!target) return {};
   HELIUM_ASSIGN(const auto source, open_untested_store(cluster.object_store().value()));
-  const uint64_t node = marker_node(cluster.config);
-  const std::string owner = cluster.config.cluster_id + (node == 0 ? "" : fmt::format("-node-{}", node));
-  HELIUM_ASSIGN(const std::vector<ObjectInfo> records, source->list("markers/" + owner + "/"));
+  const std::string prefix = marker_prefix(cluster.config.cluster_id, marker_node(cluster.config));
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> records, source->list(prefix));
   if (records.empty()) return {};
   HELIUM_ASSIGN(const Bytes newest, source->get(records.back().key));
   const Status put = target->put(records.back().key, newest, PutMode::kIfAbsent);
