@@ -104,13 +104,20 @@ Result<std::shared_ptr<ObjectStore>> open_existing_store(const StoreLocation& lo
   return open_store(location);
 }
 
-Status check_expected_encryption(const RestoreOptions& options) {
-  const bool is_encrypted = !options.machine.store.key_file.empty();
-  if (options.encryption != (is_encrypted ? "off" : "on")) return {};
-  return fail(ErrorCode::kInvalid,
-              fmt::format("--store-encryption is {}, but {} is {}", options.encryption, options.machine.store.text,
-                          is_encrypted ? "encrypted" : "not encrypted"),
-              "Nothing was changed. Check that this is the right store, and that nobody has replaced its objects.");
+// `stored` is an encrypted store that was opened without a key.
+Status check_key_fits_store(const std::shared_ptr<ObjectStore>& stored, const std::string& key_file,
+                            const backup::ClusterKey& key) {
+  EncryptedStore store(stored, wrapping_keys_in(key_file));
+  HELIUM_ASSIGN(const ListedKeys listed, store.keys().list(kClusterKeyOwner));
+  if (listed.wrappings.empty() || std::ranges::any_of(listed.wrappings, [&](const auto& each) {
+        return each.second.contains(key.wrapping_key().id);
+      }))
+    return {};
+  // The names of the state's objects show whether the key was replaced, or belongs to another cluster.
+  const auto downloaded = backup::download_state(store, key);
+  if (!downloaded && downloaded.error().code != ErrorCode::kUnavailable) return fail(downloaded.error());
+  return fail(ErrorCode::kInvalid, fmt::format("the cluster key does not decrypt the data keys in {}", store.describe()),
+              "Pass the newest key of this cluster with --key-file. A rotation makes the earlier keys obsolete.");
 }
 
 Status check_store_is_current(const RestoreOptions& options) {
@@ -464,20 +471,25 @@ Result<state::ClusterConfig> load_downloaded_state(const backup::DownloadedState
   return config;
 }
 
-Result<StoreLocation> with_key_if_encrypted(StoreLocation location, const backup::ClusterKey& key) {
+Result<StoreLocation> with_key_if_encrypted(StoreLocation location, const backup::ClusterKey& key,
+                                            std::string_view encryption) {
   // A copy of a directory may lack this empty subdirectory, without which the store counts as unmounted.
   if (std::error_code ignored; location.is_directory() && !fs::exists(fs::path(location.text) / ".uploads", ignored))
     HELIUM_TRY(open_existing_store(location));
   HELIUM_ASSIGN(const auto stored, open_read_only_store(location));
   HELIUM_ASSIGN(const bool is_encrypted, seems_encrypted(*stored));
-  if (!is_encrypted) return location;
+  if (!is_encrypted && encryption == "off") return location;
+  if (!is_encrypted)
+    return fail(ErrorCode::kInvalid, fmt::format("the object store {} is not encrypted, or is empty", location.text),
+                "If your cluster's store was not encrypted, pass --store-encryption off. Otherwise this is the wrong "
+                "store, or someone has replaced its objects.");
   HELIUM_ASSIGN(location.key_file, key_file_in_memory(format_wrapping_keys({key.wrapping_key()})));
+  HELIUM_TRY(check_key_fits_store(stored, location.key_file, key));
   return location;
 }
 
 Result<RestoreReport> preview_restore(RestoreOptions options) {
-  HELIUM_ASSIGN(options.machine.store, with_key_if_encrypted(options.machine.store, options.key));
-  HELIUM_TRY(check_expected_encryption(options));
+  HELIUM_ASSIGN(options.machine.store, with_key_if_encrypted(options.machine.store, options.key, options.encryption));
   HELIUM_TRY(check_store_is_current(options));
   const StoreLocation& location = options.machine.store;
   HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_read_only_store(location));
@@ -489,8 +501,7 @@ Result<RestoreReport> preview_restore(RestoreOptions options) {
 }
 
 Result<RestoreReport> restore_cluster(RestoreOptions options) {
-  HELIUM_ASSIGN(options.machine.store, with_key_if_encrypted(options.machine.store, options.key));
-  HELIUM_TRY(check_expected_encryption(options));
+  HELIUM_ASSIGN(options.machine.store, with_key_if_encrypted(options.machine.store, options.key, options.encryption));
   HELIUM_TRY(check_store_is_current(options));
   HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_existing_store(options.machine.store));
   HELIUM_ASSIGN(const state::Cluster target, state::Cluster::locate());

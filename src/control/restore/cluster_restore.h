@@ -18,7 +18,7 @@ struct RestoreOptions {
   // This machine as the new first node, if other nodes have survived. An empty zone means that of the lost first node.
   state::NodeConfig node{};
   std::vector<std::string> projects_without_wal{};  // The names or ids of projects whose stored WAL is not replayed.
-  std::string encryption{};                         // "on" or "off" refuses the other kind of store.
+  std::string encryption = "on";                    // See with_key_if_encrypted().
 };
 
 struct RestoreReport {
@@ -29,9 +29,11 @@ struct RestoreReport {
   std::vector<std::string> problems{};  // Missing or damaged objects. See `skips_damaged`.
 };
 
-// Returns `location`, with a key file if that store is encrypted. Only the state in the store proves that a cluster's
-// store was not encrypted, so call download_state() before you trust any other object.
-Result<StoreLocation> with_key_if_encrypted(StoreLocation location, const backup::ClusterKey& key);
+// Returns `location`, with a key file if that store is encrypted. Returns kInvalid for a wrong key, and for a plain
+// store unless `encryption` is "off". Only the operator knows that a plain store is right, because a state from before
+// a conversion stays authentic.
+Result<StoreLocation> with_key_if_encrypted(StoreLocation location, const backup::ClusterKey& key,
+                                            std::string_view encryption);
 
 // Opens `copy` in memory, fills it with the downloaded state, and returns the configuration with all tenants.
 Result<state::ClusterConfig> load_downloaded_state(const backup::DownloadedState& downloaded, state::StateStore& copy);

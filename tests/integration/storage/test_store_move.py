@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import subprocess
+import subprocess
 
 import pytest
 
@@ -170,17 +171,22 @@ def test_a_lost_bucket_is_replaced_and_filled_from_the_disks(make_s3_cluster, s3
 
 
 @pytest.mark.long
-def test_a_restore_can_refuse_the_plain_store_from_before_a_conversion(make_cluster, temp_dir):
+def test_a_restore_refuses_the_plain_store_from_before_a_conversion(make_cluster, temp_dir, monkeypatch):
+    monkeypatch.delenv("HELIUM_STORE_ENCRYPTION")
     cluster = make_cluster(init_options=["--object-store", str(temp_dir / "plain"), "--store-encryption", "off"])
     plain, new = (restore_command(cluster, ["--object-store", str(temp_dir / name)]) for name in ("plain", "new"))
     cluster.helium("store", "move", str(temp_dir / "new"), "--store-encryption", "on")
     cluster.stop()
     shutil.rmtree(temp_dir / "plain/moves")
-    assert "store is not encrypted" in cluster.helium(*plain, "--dry-run")
-    for mode in "--dry-run", "--accept-loss":
-        assert "is not encrypted" in cluster.expect_error(*plain, mode, "--store-encryption", "on")
-    assert "is encrypted" in cluster.expect_error(*new, "--dry-run", "--store-encryption", "off")
-    assert "store is encrypted" in cluster.helium(*new, "--dry-run", "--store-encryption", "on")
+    for command in ([*plain, "--dry-run"], [*plain, "--accept-loss"], ["store", "list", *plain[2:]]):
+        assert "is not encrypted" in cluster.expect_error(*command)
+    assert "store is not encrypted" in cluster.helium(*plain, "--dry-run", "--store-encryption", "off")
+    assert "store is encrypted" in cluster.helium(*new, "--dry-run")
+
+    # A state from after the conversion is refused in a plain store, whatever the option is.
+    for name in cluster.helium("store", "list", "control/").split():
+        (temp_dir / "plain" / name).write_bytes(subprocess.check_output([cluster.bin / "helium", "store", "get", name, *new[2:]], cwd="/"))
+    assert "was encrypted, but" in cluster.run(*plain, "--dry-run", "--store-encryption", "off", check=False).stderr
 
 
 @pytest.mark.long

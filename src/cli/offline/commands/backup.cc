@@ -95,12 +95,8 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
   make_absolute(store.s3.ca_file);
   if (options.machine.pg_distrib_dir) make_absolute(*options.machine.pg_distrib_dir);
 
-  Result<restore::RestoreReport> result =
-      arguments.is_dry_run ? restore::preview_restore(options) : restore::restore_cluster(options);
-  if (!result && result.error().message.contains("the cluster key does not decrypt"))
-    return fail(result.error().code, fmt::format("the cluster key does not decrypt the data keys in {}", store.text),
-                "Pass the newest key of this cluster with --key-file. A rotation makes the earlier keys obsolete.");
-  HELIUM_ASSIGN(const restore::RestoreReport report, std::move(result));
+  HELIUM_ASSIGN(const restore::RestoreReport report,
+                arguments.is_dry_run ? restore::preview_restore(options) : restore::restore_cluster(options));
   print_restore_report(report);
   for (const std::string& problem : report.problems) print_line("problem: {}", problem);
   if (!report.problems.empty() && arguments.is_dry_run)
@@ -122,6 +118,12 @@ Result<backup::ClusterKey> read_cluster_key(const std::string& file) {
   Result<backup::ClusterKey> key = backup::parse_cluster_key(text);
   if (!key) return fail(std::move(key).error().context(fmt::format("read '{}'", file)));
   return key;
+}
+
+void add_required_encryption_option(const Command& command, std::string& encryption) {
+  command.option("--store-encryption", encryption, "With 'off', --object-store may be a store that is not encrypted.")
+      .check(CLI::IsMember({"on", "off"}));
+  command.last_option()->envname("HELIUM_STORE_ENCRYPTION");
 }
 
 Status create_cluster_key(const state::Cluster& cluster) {
@@ -228,10 +230,9 @@ void add_backup_commands(CommandLine& line) {
   command.nonempty("--object-store", options.machine.store.text,
                    "The cluster's object store: a directory, or s3://BUCKET/PREFIX.", kRequired);
   add_s3_options(*command.get(), options.machine.store.s3);
-  command.option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.", kRequired)
-      .option("--store-encryption", options.encryption,
-              "Refuse the store unless its encryption is as given. Default: accept both.")
-      .check(CLI::IsMember({"on", "off"}))
+  command.option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.", kRequired);
+  add_required_encryption_option(command, options.encryption);
+  command
       .flag("--accept-loss", options.accepts_loss,
             "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.")
       .flag(

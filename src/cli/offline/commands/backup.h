@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "cli/offline/commands/commands.h"
 #include "control/features/backup/cluster_key.h"
 #include "control/store/cluster.h"
 
@@ -12,6 +13,8 @@ namespace helium::cli {
 
 // Reads a file with the output of `helium cluster key`.
 Result<backup::ClusterKey> read_cluster_key(const std::string& file);
+// Adds the option whose value restore::with_key_if_encrypted() takes.
+void add_required_encryption_option(const Command& command, std::string& encryption);
 // Creates the cluster key if there is none, and then tells the operator to keep it.
 Status create_cluster_key(const state::Cluster& cluster);
 

@@ -14,22 +14,23 @@ namespace {
 
 struct StoreReadArguments {
   StoreLocation location;  // It is empty for this cluster's store.
-  std::string key_file, name;
+  std::string key_file, name, encryption = "on";
   bool as_json = false;
 };
 
-Result<std::shared_ptr<ObjectStore>> open_store_to_read(const StoreReadArguments& arguments) {
+Result<StoreLocation> find_selected_store(const StoreReadArguments& arguments) {
   if (!arguments.location.text.empty()) {
     HELIUM_ASSIGN(const backup::ClusterKey key, read_cluster_key(arguments.key_file));
-    HELIUM_ASSIGN(const StoreLocation location, restore::with_key_if_encrypted(arguments.location, key));
-    // Only the cluster's own state shows that a store without keys is not a forgery.
-    HELIUM_ASSIGN(const auto store, open_read_only_store(location));
-    if (location.key_file.empty()) HELIUM_TRY(backup::download_state(*store, key));
-    return store;
+    return restore::with_key_if_encrypted(arguments.location, key, arguments.encryption);
   }
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (!cluster.object_store()) return fail(ErrorCode::kInvalid, "this cluster has no object store");
-  return open_read_only_store(*cluster.object_store());
+  return *cluster.object_store();
+}
+
+Result<std::shared_ptr<ObjectStore>> open_store_to_read(const StoreReadArguments& arguments) {
+  HELIUM_ASSIGN(const StoreLocation location, find_selected_store(arguments));
+  return open_read_only_store(location);
 }
 
 Status list_objects(const StoreReadArguments& arguments) {
@@ -57,10 +58,11 @@ Status print_object(const StoreReadArguments& arguments) {
 void add_store_read_options(const Command& command, StoreReadArguments& arguments) {
   command
       .nonempty("--object-store", arguments.location.text,
-                "A directory or s3://BUCKET/PREFIX to read without a cluster. Default: this cluster's store.")
+                "A directory or s3://BUCKET/PREFIX to use without a cluster. Default: this cluster's store.")
       .nonempty("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.")
       .needs("--object-store");
   command.get()->get_option("--object-store")->needs("--key-file");
+  add_required_encryption_option(command, arguments.encryption);
   add_s3_options(*command.get(), arguments.location.s3);
 }
 

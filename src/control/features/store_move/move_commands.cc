@@ -149,7 +149,6 @@ Status replace_lost_store(state::Cluster& cluster, StoreMove move) {
 Status follow_move(state::Cluster& cluster, bool waits) {
   const std::optional<StoreMove> move = cluster.config.store_move;
   const std::string source = cluster.object_store()->text;
-  const bool was_encrypted = cluster.config.store_encrypted;
   std::string printed;
   for (int tick = 0; cluster.config.store_move; ++tick) {
     const StoreMove& current = *cluster.config.store_move;
@@ -175,8 +174,6 @@ Status follow_move(state::Cluster& cluster, bool waits) {
              cluster.config.store_encrypted ? "" : "not ");
   if (move)
     print_line("The cluster no longer uses {}. Run 'helium cluster scrub', and then delete that store.", source);
-  if (!was_encrypted && cluster.config.store_encrypted)
-    print_line("Also run 'helium cluster rotate-key', so that no restore accepts the old store's unencrypted objects.");
   return {};
 }
 
