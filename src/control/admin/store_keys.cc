@@ -99,7 +99,7 @@ Status rewrite_store(state::Cluster& cluster, const std::string& project) {
       }));
   if (has_old_keys)
     print_line(
-        "Uploads that began earlier may still use the older keys. To remove those, run 'helium store rewrite' an hour "
+        "Uploads that began earlier may still use the older keys. To retire those, run 'helium store rewrite' an hour "
         "after the rotation.");
   return {};
 }

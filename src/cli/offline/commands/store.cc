@@ -1,10 +1,12 @@
-// Declares the group `helium store`, and implements its commands `list` and `get`.
+// Declares the group `helium store`, and implements its commands `list`, `get` and `reinstate-key`.
 
 #include <cerrno>
 #include <cstdio>
 
 #include "cli/offline/commands/commands.h"
 #include "common/base/output.h"
+#include "common/object_store/encryption/encrypted_store.h"
+#include "common/object_store/open_store.h"
 #include "common/object_store/read_only_store.h"
 #include "control/restore/cluster_restore.h"
 #include "cli/offline/commands/backup.h"
@@ -53,6 +55,19 @@ Status print_object(const StoreReadArguments& arguments) {
   if (content.empty() || (std::fwrite(content.data(), content.size(), 1, stdout) == 1 && std::fflush(stdout) == 0))
     return {};
   return fail_errno("write to the standard output", errno);
+}
+
+// It does not check the marker, which may be the very object that needs the key.
+Status reinstate_key_of_object(const StoreReadArguments& arguments) {
+  HELIUM_ASSIGN(const StoreLocation location, find_selected_store(arguments));
+  if (location.key_file.empty()) return fail(ErrorCode::kInvalid, "the object store is not encrypted");
+  HELIUM_ASSIGN(const auto stored, open_store({location.text, location.s3}));
+  EncryptedStore store(stored, wrapping_keys_in(location.key_file));
+  HELIUM_ASSIGN(const uint64_t id, store.key_id_of(arguments.name));
+  HELIUM_TRY(store.keys().reinstate(key_owner_of(arguments.name), id));
+  print_line("Objects with key version {} can be read again. Run 'helium store rewrite' to give them the newest key.",
+             data_key_version(id));
+  return {};
 }
 
 void add_store_read_options(const Command& command, StoreReadArguments& arguments) {
@@ -119,9 +134,14 @@ void add_store_commands(CommandLine& line) {
       .nonempty("--only-project", project, kProjectHelp)
       .flag("--rewrite", rewrites, "Also encrypt the existing objects with the new key.");
   add_command(group, "rewrite",
-              "Encrypt all objects with their project's newest key. If that key is an hour old, remove the older keys.",
+              "Encrypt all objects with their newest key. If that key is an hour old, retire the older keys.",
               HELIUM_ADMIN_ACTION(rewrite_store, project))
       .nonempty("--only-project", project, kProjectHelp);
+  add_store_read_options(
+      add_command(group, "reinstate-key", "Accept the retired key of an object that arrived after a rewrite.",
+                  [] { return reinstate_key_of_object(read); })
+          .nonempty("name", read.name, "Name of the object.", kRequired),
+      read);
 }
 
 }  // namespace helium::cli

@@ -25,6 +25,17 @@ std::string erasure_object_name(std::string_view owner, uint64_t wrapping_id) {
   return fmt::format("{}{}/erased-{:016x}", kDataKeyPrefix, owner, wrapping_id);
 }
 
+// Retired keys are stored like those of another owner, so that a rotation of the cluster key includes them.
+std::string retired_owner(const std::string& owner) { return "retired-" + owner; }
+
+Status remove_keys_before(ObjectStore& store, const std::string& owner, const ListedKeys& listed, uint64_t version) {
+  for (const auto& [id, wrapping_ids] : listed.wrappings) {
+    if (data_key_version(id) >= version) break;
+    for (const uint64_t each : wrapping_ids) HELIUM_TRY(store.remove(key_object_name(owner, id, each)));
+  }
+  return {};
+}
+
 uint64_t leading_key_id(std::string_view text) {
   uint64_t id = 0;
   std::from_chars(text.data(), text.data() + text.size(), id, 16);
@@ -160,7 +171,13 @@ Result<DataKey> DataKeys::download(const std::string& owner, uint64_t id, const 
                 fmt::format("the encryption key '{}' in {} is damaged", damaged, store_->describe()),
                 "Nothing was removed. Put that object back from a copy or an earlier version of the store.");
   HELIUM_ASSIGN(const ListedKeys listed, list(owner));
-  return fail(explain_unusable(owner, listed, id));
+  HELIUM_ASSIGN(const ListedKeys retired, list(retired_owner(owner)));
+  if (listed.erased_under || listed.wrappings.contains(id) || !retired.wrappings.contains(id))
+    return fail(explain_unusable(owner, listed, id));
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("the encryption key '{}{}/{:016x}…' was retired by a rewrite", kDataKeyPrefix, owner, id),
+              "The object arrived after the rewrite. Unless a thief of that key could have written it, run "
+              "'helium store reinstate-key OBJECT'.");
 }
 
 Status DataKeys::upload(const std::string& owner, const DataKey& key, const WrappingKeys& wrapping) {
@@ -234,17 +251,18 @@ std::optional<DataKey> DataKeys::recent_cluster_key() {
   return key ? std::optional(*key) : std::nullopt;
 }
 
-// Returns true if it has uploaded a key.
+// Returns true if it has uploaded a key. It also drops retired keys from memory.
 Result<bool> DataKeys::upload_lost_keys(const std::string& owner, const ListedKeys& listed,
                                         const WrappingKeys& wrapping) {
   const std::set<uint64_t> recorded = recorded_oldest_versions(owner, listed);
   const uint64_t oldest = recorded.empty() ? 0 : *recorded.rbegin();
   MutexLock lock(mutex_);
+  std::erase_if(cached(owner).keys, [&](const auto& each) {
+    return !listed.wrappings.contains(each.first) && data_key_version(each.first) < oldest;
+  });
   std::map<uint64_t, DataKey> lost = cached(owner).keys;
   lock.unlock();
-  std::erase_if(lost, [&](const auto& each) {
-    return listed.wrappings.contains(each.first) || data_key_version(each.first) < oldest;
-  });
+  std::erase_if(lost, [&](const auto& each) { return listed.wrappings.contains(each.first); });
   for (const auto& [id, key] : lost) HELIUM_TRY(upload(owner, key, wrapping));
   return !lost.empty();
 }
@@ -330,24 +348,43 @@ Status DataKeys::remove_old_wrappings(const std::string& owner, ListedKeys liste
   return {};
 }
 
-Status DataKeys::remove_before(const std::string& owner, uint64_t version) {
+Status DataKeys::retire_before(const std::string& owner, uint64_t version) {
+  HELIUM_ASSIGN(const WrappingKeys wrapping, source_());
   HELIUM_ASSIGN(const ListedKeys listed, list(owner));
+  if (listed.erased_under) return fail(explain_unusable(owner, listed, {}));
+  for (const auto& [id, wrapping_ids] : listed.wrappings) {
+    if (data_key_version(id) >= version || !is_wrapped_with_any(wrapping_ids, wrapping)) continue;
+    HELIUM_ASSIGN(const DataKey key, find(owner, id));
+    HELIUM_TRY(upload(retired_owner(owner), key, wrapping));
+    HELIUM_TRY(download(retired_owner(owner), id, wrapping));
+  }
   // The record comes first, because a writer would otherwise take the keys for lost and upload them again.
-  if (!listed.erased_under) HELIUM_TRY(store_->put(oldest_version_name(owner, version), {}, PutMode::kReplace));
+  HELIUM_TRY(store_->put(oldest_version_name(owner, version), {}, PutMode::kReplace));
   for (const uint64_t earlier : recorded_oldest_versions(owner, listed)) {
     if (earlier < version) HELIUM_TRY(store_->remove(oldest_version_name(owner, earlier)));
   }
-  for (const auto& [older, wrapping_ids] : listed.wrappings) {
-    if (data_key_version(older) >= version) break;
-    for (const uint64_t each : wrapping_ids) HELIUM_TRY(store_->remove(key_object_name(owner, older, each)));
-  }
-  return {};
+  return remove_keys_before(*store_, owner, listed, version);
+}
+
+Status DataKeys::reinstate(const std::string& owner, uint64_t id) {
+  HELIUM_ASSIGN(const WrappingKeys wrapping, source_());
+  HELIUM_ASSIGN(const ListedKeys retired, list(retired_owner(owner)));
+  if (!retired.wrappings.contains(id))
+    return fail(ErrorCode::kNotFound, fmt::format("'{}{}/{:016x}…' is not a retired key", kDataKeyPrefix, owner, id));
+  HELIUM_ASSIGN(const DataKey key, download(retired_owner(owner), id, wrapping));
+  return upload(owner, key, wrapping);
 }
 
 Status DataKeys::erase(const std::string& owner) {
   HELIUM_ASSIGN(const WrappingKeys wrapping, source_());
   HELIUM_TRY(store_->put(erasure_object_name(owner, wrapping.back().id), {}, PutMode::kReplace));
-  return remove_before(owner, UINT64_MAX);
+  for (const std::string& each : {retired_owner(owner), owner}) {
+    HELIUM_ASSIGN(const ListedKeys listed, list(each));
+    HELIUM_TRY(remove_keys_before(*store_, each, listed, UINT64_MAX));
+    for (const uint64_t version : recorded_oldest_versions(each, listed))
+      HELIUM_TRY(store_->remove(oldest_version_name(each, version)));
+  }
+  return {};
 }
 
 }  // namespace helium

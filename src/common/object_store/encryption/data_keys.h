@@ -2,7 +2,8 @@
 //
 //   keys/OWNER/KEY-WRAPPING     The data key with the id KEY, encrypted with the wrapping key with the id WRAPPING.
 //   keys/OWNER/erased-WRAPPING  An empty object. The owner's keys were erased while that wrapping key was the newest.
-//   keys/OWNER/oldest-VERSION   An empty object. The keys with lower versions were removed on purpose.
+//   keys/OWNER/oldest-VERSION   An empty object. The keys with lower versions were retired.
+//   keys/retired-OWNER/…        The retired keys. No reader accepts them, but a put that arrives late may need one.
 //
 // OWNER is a tenant id or kClusterKeyOwner. New objects use the owner's key with the highest id. The lower half of an
 // id is random, so processes need no coordination to add keys. See docs/formats/encrypted_object.md.
@@ -63,16 +64,18 @@ class DataKeys {
 
   // The following calls can be repeated after an interruption.
 
-  // Stores a key again that may have been removed, unless the owner's keys were erased.
+  // Stores a key again that may have been retired, unless the owner's keys were erased.
   Status put_back(const std::string& owner, const DataKey& key);
   // Stores each of the owner's keys under each wrapping key.
   Status rewrap(const std::string& owner);
   // Removes the copies under other than the newest wrapping key. It first decrypts the copy that remains.
   // `listed` must be older than any later rotation, whose copies would otherwise be removed too.
   Status remove_old_wrappings(const std::string& owner, ListedKeys listed);
-  // Removes the keys with lower versions. No object may use them, and no put may still be running with them.
-  Status remove_before(const std::string& owner, uint64_t version);
-  // Removes all keys of the owner, and prevents new ones.
+  // Retires the keys with lower versions. An object that still uses one gives kUnavailable until reinstate().
+  Status retire_before(const std::string& owner, uint64_t version);
+  // Makes readers accept a retired key again, until the next retire_before(). Returns kNotFound if it is not retired.
+  Status reinstate(const std::string& owner, uint64_t id);
+  // Removes all keys of the owner, including the retired ones, and prevents new ones.
   Status erase(const std::string& owner);
 
  private:

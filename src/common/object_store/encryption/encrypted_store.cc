@@ -63,8 +63,8 @@ Status EncryptedStore::write_with_current_key(std::string_view name,
     HELIUM_ASSIGN(const DataKey key, keys_.current(key_owner_of(name)));
     if (std::exchange(used_id, key.id) == key.id) return {};
     const Status written = write(key);
-    if (std::chrono::system_clock::now() - began_at < kSlowPut) return written;
-    // Even a write that has failed may have taken effect, after the removal of its key.
+    if (std::chrono::system_clock::now() - began_at < slow_put_) return written;
+    // Even a write that has failed may have taken effect, after the retirement of its key.
     HELIUM_TRY(keys_.put_back(key_owner_of(name), key));
     HELIUM_TRY(written);
   }
@@ -72,7 +72,7 @@ Status EncryptedStore::write_with_current_key(std::string_view name,
 
 Result<DataKey> EncryptedStore::key_of_frames(std::string_view name, ByteView frames) {
   HELIUM_ASSIGN(const uint64_t id, naming_object(name, frame_key_id(binding_of(name), frames)));
-  return keys_.find(key_owner_of(name), id);
+  return naming_object(name, keys_.find(key_owner_of(name), id));
 }
 
 Result<uint64_t> EncryptedStore::key_id_of(std::string_view name) {
@@ -112,7 +112,7 @@ Status EncryptedStore::put_frames(const DataKey& key, std::string_view name, uin
 Status EncryptedStore::copy(std::string_view from, std::string_view to) {
   if (binding_of(from) != binding_of(to)) return copy_content(from, to);
   HELIUM_ASSIGN(const uint64_t id, key_id_of(from));
-  // A copy with an old key could escape the scan that precedes the removal of that key.
+  // A copy with an old key could escape the scan that precedes the retirement of that key.
   return write_with_current_key(to, [&](const DataKey& key) {
     return data_key_version(id) == data_key_version(key.id) ? store_->copy(from, to) : copy_content(from, to);
   });

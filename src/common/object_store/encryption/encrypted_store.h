@@ -20,8 +20,8 @@ class EncryptedStore final : public ObjectStore {
   // A put or copy that takes longer than this is repeated if the key was rotated meanwhile.
   static constexpr std::chrono::minutes kSlowPut{10};
 
-  EncryptedStore(std::shared_ptr<ObjectStore> store, WrappingKeySource source)
-      : store_(std::move(store)), keys_(store_, std::move(source)) {}
+  EncryptedStore(std::shared_ptr<ObjectStore> store, WrappingKeySource source, std::chrono::minutes slow_put = kSlowPut)
+      : store_(std::move(store)), keys_(store_, std::move(source)), slow_put_(slow_put) {}
 
   Status put(std::string_view name, ByteView content, PutMode mode) override;
   // Returns kCorrupt if `read` gives different bytes for the same range.
@@ -52,6 +52,7 @@ class EncryptedStore final : public ObjectStore {
 
   const std::shared_ptr<ObjectStore> store_;
   DataKeys keys_;
+  const std::chrono::minutes slow_put_;
 };
 
 // Returns `store` itself if `key_file` is empty, and otherwise an EncryptedStore on top of it.

@@ -168,7 +168,7 @@ TEST_F(Encryption, AWriterUploadsLostKeysButNotErasedOnes) {
   expect_key_error("was erased");
 }
 
-TEST_F(Encryption, AWriterUploadsALostOlderVersionButNotARemovedOne) {
+TEST_F(Encryption, AWriterUploadsALostOlderVersionButNotARetiredOne) {
   const auto writer = process();
   ASSERT_TRUE(writer->put(wal, as_bytes("content"), PutMode::kReplace));
   for (const uint64_t version : {2, 3}) {
@@ -178,12 +178,44 @@ TEST_F(Encryption, AWriterUploadsALostOlderVersionButNotARemovedOne) {
     ASSERT_TRUE(writer->put(layer, {}, PutMode::kReplace));
     EXPECT_EQ(read(wal), "content");
 
-    ASSERT_TRUE(process()->rewrite(wal) && process()->keys().remove_before(tenant, version));
+    ASSERT_TRUE(process()->rewrite(wal) && process()->keys().retire_before(tenant, version));
     ASSERT_TRUE(writer->put(layer, {}, PutMode::kReplace));
     EXPECT_EQ(writer->keys().list(tenant)->wrappings.size(), 1u);
   }
   ASSERT_TRUE(process()->keys().erase(tenant));
   EXPECT_EQ(bucket->list("keys/" + tenant)->size(), 1u);
+}
+
+TEST_F(Encryption, APutThatOutlivesItsKeyAndItsWriterIsRefusedButNotLost) {
+  const auto daemon = process();
+  ASSERT_TRUE(daemon->put(wal, as_bytes("content"), PutMode::kReplace));
+  const uint64_t id = daemon->key_id_of(wal).value();
+  EXPECT_FALSE(process()->keys().reinstate(tenant, id));
+  ASSERT_TRUE(process()->keys().add(tenant) && process()->keys().retire_before(tenant, 2));
+  EXPECT_TRUE(read(wal).contains("was retired")) << read(wal);
+  ASSERT_TRUE(daemon->put(layer, {}, PutMode::kReplace));
+  EXPECT_FALSE(daemon->get(wal)) << "a retired key must not stay in memory";
+
+  ASSERT_TRUE(process()->keys().reinstate(tenant, id));
+  EXPECT_EQ(read(wal), "content");
+  ASSERT_TRUE(process()->keys().erase(tenant));
+  EXPECT_TRUE(bucket->list("keys/retired-")->empty());
+}
+
+TEST_F(Encryption, ASlowPutRestoresItsKeyEvenIfItsResponseIsLost) {
+  for (const bool is_response_lost : {false, true}) {
+    bucket = std::make_shared<MemoryStore>();
+    bool has_rotated = false;
+    bucket->after_put = [&](std::string_view name) -> Status {
+      if (name != wal || std::exchange(has_rotated, true)) return {};
+      EXPECT_TRUE(process()->keys().add(tenant) && process()->keys().retire_before(tenant, 2));
+      return is_response_lost ? fail(ErrorCode::kUnavailable, "timeout") : Status();
+    };
+    EncryptedStore writer(bucket, test_wrapping_keys, /*slow_put=*/std::chrono::minutes(0));
+    EXPECT_EQ(writer.put(wal, as_bytes("content"), PutMode::kIfAbsent).has_value(), !is_response_lost);
+    EXPECT_EQ(read(wal), "content");
+    EXPECT_EQ(data_key_version(writer.key_id_of(wal).value()), is_response_lost ? 1u : 2u);
+  }
 }
 
 TEST_F(Encryption, AnUnknownNameAmongTheKeysIsIgnored) {

@@ -36,7 +36,7 @@ Result<RewriteResult> rewrite_project(EncryptedStore& store, const std::string& 
     HELIUM_TRY(progress(done += count, names.size()));
   }
   const bool is_too_early = now - newest.created_at < kOldKeyRetention;
-  if (!is_too_early) HELIUM_TRY(store.keys().remove_before(tenant, version));
+  if (!is_too_early) HELIUM_TRY(store.keys().retire_before(tenant, version));
   return RewriteResult{rewritten, is_too_early};
 }
 

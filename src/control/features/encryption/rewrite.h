@@ -13,7 +13,7 @@ static_assert(kOldKeyRetention > 2 * EncryptedStore::kSlowPut);
 
 struct RewriteResult {
   uint64_t rewritten_objects = 0;
-  bool has_old_keys = false;  // True if it was too early to remove them.
+  bool has_old_keys = false;  // True if it was too early to retire them.
 };
 
 // Rewrites the objects that have an older key. If the newest key is at least kOldKeyRetention old at `now`, it then

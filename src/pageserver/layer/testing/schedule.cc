@@ -178,7 +178,7 @@ class World {
     if (simulation_.one_in(2)) return;
     const std::vector<std::string> names = store.keys().list_objects_of(tenant).value();
     for (const std::string& name : names) CHECK(store.rewrite(name).has_value());
-    if (simulation_.in_flight.empty()) CHECK(store.keys().remove_before(tenant, version).has_value());
+    if (simulation_.in_flight.empty()) CHECK(store.keys().retire_before(tenant, version).has_value());
   }
 
   RemoteTenant read_only_tenant() { return {view_of(stored_objects()), shard_}; }
