@@ -76,7 +76,7 @@ DataKey random_data_key(uint64_t version) {
 
 }  // namespace
 
-// A tenant's settings have none of its data. They are replaced in place, so a rewrite could undo a change to them.
+// A tenant's settings have none of its data.
 std::string key_owner_of(std::string_view name) {
   if (!name.starts_with("wal/") && (!name.starts_with("tenants/") || name.contains("/config/")))
     return kClusterKeyOwner;

@@ -26,6 +26,24 @@ std::string with_generation(const std::string& prefix, uint32_t generation) {
 }
 std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:08x}\n", crc32c(as_bytes(text))); }
 
+struct ConfigObject {
+  std::string key;  // It is empty if there is no such object.
+  uint64_t sequence = 0;
+};
+
+Result<ConfigObject> newest_config_object(ObjectStore& store, const std::string& prefix) {
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(prefix));
+  ConfigObject newest;
+  for (const ObjectInfo& object : objects) {
+    const std::string_view name = std::string_view(object.key).substr(prefix.size());
+    uint32_t generation = 0;
+    uint64_t sequence = 0;
+    if (parse_all_hex(name.substr(0, 8), generation) && (name.size() == 8 || parse_all_hex(name.substr(9), sequence)))
+      newest = {object.key, sequence};
+  }
+  return newest;
+}
+
 }  // namespace
 
 Bytes encode_claim(const Claim& claim, uint64_t nonce) {
@@ -225,13 +243,16 @@ Status RemoteTenant::remove_timeline(const TimelineId& timeline) {
 Status RemoteTenant::remove_all() { return remove_objects(*store_, prefix()); }
 
 Result<Bytes> RemoteTenant::get_config() const {
-  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(config_prefix()));
-  return generations.empty() ? Bytes() : store_->get(with_generation(config_prefix(), generations.back()));
+  HELIUM_ASSIGN(const ConfigObject newest, newest_config_object(*store_, config_prefix()));
+  return newest.key.empty() ? Bytes() : store_->get(newest.key);
 }
 
+// Each change gets a new key, so that a late repetition of an earlier put, such as a rewrite, cannot undo it.
 Status RemoteTenant::put_config(ByteView config) {
   HELIUM_TRY(confirm_ownership());
-  HELIUM_TRY(store_->put(with_generation(config_prefix(), generation_), config, PutMode::kReplace));
+  HELIUM_ASSIGN(const ConfigObject newest, newest_config_object(*store_, config_prefix()));
+  HELIUM_TRY(store_->put(fmt::format("{}-{:016x}", with_generation(config_prefix(), generation_), newest.sequence + 1),
+                         config, PutMode::kReplace));
   return confirm_ownership();
 }
 

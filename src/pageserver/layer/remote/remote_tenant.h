@@ -3,7 +3,7 @@
 //   claims/TENANT/GENERATION                           the tenant's owner; the highest generation is current
 //   tenants/TENANT/index/TIMELINE/GENERATION-SEQUENCE  the highest is current; sequence kTombstone marks a deletion
 //   tenants/TENANT/layers/TIMELINE/NAME                a layer, or an edit file of the index
-//   tenants/TENANT/config/GENERATION                   the highest is current
+//   tenants/TENANT/config/GENERATION-SEQUENCE          the highest is current
 //   tenants/TENANT/heat_map                            what a secondary should download; replaced in place
 //
 // TENANT is the text of a ShardId, so each shard has its own objects and its own owner.
