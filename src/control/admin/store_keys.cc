@@ -16,16 +16,20 @@
 namespace helium::admin {
 namespace {
 
+// The old cluster key would decrypt a new data key too.
+Status check_no_cluster_key_rotation(const state::Cluster& cluster) {
+  if (!backup::is_cluster_key_rotating(cluster)) return {};
+  return fail(ErrorCode::kInvalid, "the cluster key is being rotated",
+              "Run 'helium cluster rotate-key --finish FILE' first.");
+}
+
 // Calls `work` with the store, and with the tenant id and the label of each selected project.
 Status for_each_encrypted_project(
     state::Cluster& cluster, const std::string& project,
     const std::function<Status(EncryptedStore&, const std::string&, const std::string&)>& work) {
   HELIUM_ASSIGN(const state::WorkLock lock, encryption::lock_keys(cluster, state::WorkLock::Mode::kShared));
   HELIUM_ASSIGN(const auto store, encryption::open_encrypted_store(cluster));
-  // The old cluster key would decrypt a new data key too.
-  if (backup::is_cluster_key_rotating(cluster))
-    return fail(ErrorCode::kInvalid, "the cluster key is being rotated",
-                "Run 'helium cluster rotate-key --finish FILE' first.");
+  HELIUM_TRY(check_no_cluster_key_rotation(cluster));
   std::vector<TenantId> tenants;
   if (project.empty()) {
     for (const state::TenantConfig& tenant : cluster.config.tenants) tenants.push_back(tenant.id);
@@ -42,6 +46,18 @@ Status for_each_encrypted_project(
     hit_cli_failpoint();
   }
   return {};
+}
+
+Result<std::set<std::string>> live_timeline_ids(state::Cluster& cluster, const std::string& tenant_id) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));
+  HELIUM_TRY(cluster.refresh());
+  std::set<std::string> ids;
+  const state::TenantConfig* tenant = std::as_const(cluster.config).find_tenant(id);
+  if (tenant == nullptr) return ids;
+  for (const state::TimelineConfig& timeline : tenant->timelines) {
+    if (!timeline.branch.is_purging) ids.insert(to_string(timeline.id));
+  }
+  return ids;
 }
 
 }  // namespace
@@ -62,7 +78,7 @@ Status finish_key_rotation(state::Cluster& cluster, const std::string& cluster_i
       "Only the key in this file restores the cluster now. Older copies of the object store still need their old key.");
   if (cluster.config.store_encrypted)
     print_line(
-        "If the old key was exposed, so are the projects' keys. Then also run 'helium store rotate-key --rewrite'.");
+        "If the old key was exposed, so are all data keys. Then also run 'helium store rotate-key --rewrite'.");
   return {};
 }
 
@@ -79,24 +95,32 @@ Status rotate_project_keys(state::Cluster& cluster, const std::string& project, 
 
 Status rewrite_store(state::Cluster& cluster, const std::string& project) {
   bool has_old_keys = false;
-  HELIUM_TRY(for_each_encrypted_project(
-      cluster, project, [&](EncryptedStore& store, const std::string& tenant, const std::string& label) -> Status {
-        auto printed_at = std::chrono::steady_clock::now();
-        const auto progress = [&](size_t done, size_t all) {
-          hit_cli_failpoint();
-          if (std::chrono::steady_clock::now() - printed_at > std::chrono::seconds(2)) {
-            printed_at = std::chrono::steady_clock::now();
-            print_progress("Project {}: {} of {} objects are done ...", label, done, all);
-          }
-          return state::check_not_interrupted();
-        };
-        HELIUM_ASSIGN(const auto result,
-                      encryption::rewrite_project(store, tenant, std::chrono::system_clock::now(), progress));
-        print_line("Project {}: rewritten objects: {}{}", label, result.rewritten_objects,
-                   result.has_old_keys ? "" : ", no older key is left");
-        has_old_keys |= result.has_old_keys;
-        return {};
-      }));
+  const auto rewrite = [&](EncryptedStore& store, const std::string& owner, const std::string& label) -> Status {
+    const std::string title = owner == kClusterKeyOwner ? label : "Project " + label;
+    auto printed_at = std::chrono::steady_clock::now();
+    const auto progress = [&](size_t done, size_t all) {
+      hit_cli_failpoint();
+      if (std::chrono::steady_clock::now() - printed_at > std::chrono::seconds(2)) {
+        printed_at = std::chrono::steady_clock::now();
+        print_progress("{}: {} of {} objects are done ...", title, done, all);
+      }
+      return state::check_not_interrupted();
+    };
+    const encryption::RewriteHost host{progress, [&] { return live_timeline_ids(cluster, owner); }};
+    HELIUM_ASSIGN(const auto result, encryption::rewrite_objects(store, owner, std::chrono::system_clock::now(), host));
+    print_line("{}: rewritten objects: {}{}", title, result.rewritten_objects,
+               result.has_old_keys ? "" : ", no older key is in use");
+    has_old_keys |= result.has_old_keys;
+    return {};
+  };
+  HELIUM_TRY(for_each_encrypted_project(cluster, project, rewrite));
+  if (project.empty()) {
+    // The lock delays erasures, because the rewrite could bring back a state that they remove.
+    HELIUM_ASSIGN(const state::WorkLock lock, encryption::lock_keys(cluster, state::WorkLock::Mode::kExclusive));
+    HELIUM_TRY(check_no_cluster_key_rotation(cluster));
+    HELIUM_ASSIGN(const auto store, encryption::open_encrypted_store(cluster));
+    HELIUM_TRY(rewrite(*store, kClusterKeyOwner, "Cluster"));
+  }
   if (has_old_keys)
     print_line(
         "Uploads that began earlier may still use the older keys. To retire those, run 'helium store rewrite' an hour "

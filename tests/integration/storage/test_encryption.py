@@ -165,6 +165,44 @@ def test_a_control_db_from_before_a_rotation_adopts_the_newest_key(encrypted):
     assert cluster.can_restore("cluster.key")
 
 
+def rotate_cluster_key(cluster):
+    cluster.helium("cluster", "rotate-key")
+    cluster.key_file.write_text(cluster.helium("cluster", "key", "--new"))
+    return cluster.helium("cluster", "rotate-key", "--finish", "cluster.key")
+
+
+@pytest.mark.long
+def test_a_rewrite_retires_all_old_keys_and_a_late_put_can_still_be_restored(encrypted):
+    cluster, tenant = encrypted, encrypted.main.project_id
+
+    def set_retention(seconds):
+        cluster.api("PATCH", cluster.main.project, {"project": {"history_retention_seconds": seconds}})
+
+    set_retention(5000)
+    late = cluster.objects((f"tenants/{tenant}/layers/", f"tenants/{tenant}/config/"))
+    set_retention(6000)
+    assert "store rotate-key --rewrite" in rotate_cluster_key(cluster)
+    cluster.helium("store", "rotate-key")
+    cluster.stop()  # A daemon would need a minute to notice the cluster's new data key.
+    for owner in tenant, "cluster":
+        cluster.age_newest_key(owner)
+    cluster.start()
+    cluster.helium("store", "rewrite")
+    assert {encryption.key_id_of(stored) >> 32 for name, stored in cluster.objects().items() if not name.startswith("keys/")} == {2}
+    cluster.helium("cluster", "scrub")
+    rotate_cluster_key(cluster)
+
+    cluster.stop()
+    for name, stored in late.items():
+        (cluster.store / name).write_bytes(stored)
+    assert not cluster.can_restore("cluster.key")
+    for name, options in ((min(late), []), (max(late), cluster.restore[2:])):
+        assert "was retired" in cluster.expect_error("store", "get", name)
+        cluster.helium("store", "reinstate-key", name, *options)
+    cluster.lose_and_restore()
+    assert cluster.api("GET", cluster.main.project)["project"]["history_retention_seconds"] == 6000
+
+
 class RecordingObjects(dict):
     """The objects of a bucket with versioning, which forgets nothing."""
 
@@ -342,7 +380,7 @@ def test_rotations_survive_a_crash_at_each_step(encrypted):
         assert not cluster.can_restore("old.key")
         has_crashed |= crashes("store", "rotate-key", "--rewrite")
         cluster.age_newest_key(tenant)
-        assert "no older key is left" in cluster.helium("store", "rewrite")
+        assert "no older key is in use" in cluster.helium("store", "rewrite")
         if not has_crashed:
             break
     assert step > 8

@@ -120,12 +120,14 @@ Result<ListedKeys> DataKeys::list(const std::string& owner) {
   return std::move(owners[owner]);
 }
 
-Result<std::vector<std::string>> DataKeys::list_objects_of(const std::string& tenant) {
+Result<std::vector<std::string>> DataKeys::list_objects_of(const std::string& owner) {
+  const bool is_cluster = owner == kClusterKeyOwner;
   std::vector<std::string> names;
-  for (const char* prefix : {"wal/", "tenants/"}) {
-    HELIUM_ASSIGN(std::vector<ObjectInfo> objects, store_->list(prefix + tenant));
+  for (const std::string_view top : kTopLevelNames) {
+    if (is_cluster ? top == "keys" || top == "moves" || top == "wal" : top != "tenants" && top != "wal") continue;
+    HELIUM_ASSIGN(std::vector<ObjectInfo> objects, store_->list(fmt::format("{}/{}", top, is_cluster ? "" : owner)));
     for (ObjectInfo& object : objects) {
-      if (key_owner_of(object.key) == tenant) names.push_back(std::move(object.key));
+      if (key_owner_of(object.key) == owner) names.push_back(std::move(object.key));
     }
   }
   return names;

@@ -59,8 +59,8 @@ class DataKeys {
 
   Result<ListedKeys> list(const std::string& owner);
   Result<std::map<std::string, ListedKeys>> list_owners(std::string_view prefix = "");
-  // Returns the names of all objects that a tenant's keys encrypt.
-  Result<std::vector<std::string>> list_objects_of(const std::string& tenant);
+  // Returns the names of all objects that the owner's keys encrypt.
+  Result<std::vector<std::string>> list_objects_of(const std::string& owner);
 
   // The following calls can be repeated after an interruption.
 

@@ -13,7 +13,7 @@ Status erase_purged_projects(state::Cluster& cluster) {
   HELIUM_ASSIGN(const std::vector<state::Document> requests, cluster.state().list_all(backup::kErasureKind));
   if (requests.empty() || !cluster.config.store_encrypted || backup::is_expiry_paused(cluster)) return {};
   const Result<state::WorkLock> lock = lock_keys(cluster, state::WorkLock::Mode::kShared);
-  if (!lock) return {};  // The erasure follows the rotation or the move.
+  if (!lock) return {};  // The erasure follows the rotation, rewrite or move.
   HELIUM_ASSIGN(const auto store, open_encrypted_store(cluster));
   std::vector<state::Document> writes;
   for (const state::Document& request : requests) {
@@ -23,7 +23,11 @@ Status erase_purged_projects(state::Cluster& cluster) {
     HELIUM_TRY(store->keys().erase(request.id));
     hit_failpoint(Failpoint::kControlDiesAt, "after erase");
     // An upload or a rewrite may have ended after the purge.
-    HELIUM_ASSIGN(const std::vector<std::string> remaining, store->keys().list_objects_of(request.id));
+    std::vector<std::string> remaining;
+    for (const char* prefix : {"shards/", "tenants/", "wal/"}) {
+      HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store->list(prefix + request.id));
+      for (const ObjectInfo& object : objects) remaining.push_back(object.key);
+    }
     HELIUM_TRY(store->remove_many(remaining));
     writes.push_back(people::audit_document(
         {.kind = "change", .action = "erase project keys", .actor = "the control plane", .project = request.id}));
