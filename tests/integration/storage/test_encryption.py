@@ -341,6 +341,8 @@ def test_a_wrong_or_missing_key_removes_nothing(encrypted):
     assert cluster.main.sql("SELECT count(*) FROM t") == 1000
     assert "is missing from" in cluster.run("cluster", "scrub", check=False).stdout
     assert "is missing from" in cluster.run("cluster", "rotate-key", check=False).stderr
+    (cluster.dir / "new.key").write_text(cluster.helium("cluster", "key", "--new"))
+    assert f"keys/{other.project_id}" in cluster.run("cluster", "rotate-key", "--finish", "new.key", check=False).stderr
     data = (f"wal/{other.project_id}", f"tenants/{other.project_id}")
     assert cluster.objects(data) == {name: stored for name, stored in before.items() if name.startswith(data)}
     moved.rename(keys)

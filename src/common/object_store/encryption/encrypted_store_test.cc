@@ -249,6 +249,29 @@ TEST_F(Encryption, ForgedNamesRemoveNoKeyAndHideNoRotation) {
   EXPECT_EQ(read(wal), "content");
 }
 
+TEST_F(Encryption, ALateCleanupLeavesTheWrappingsOfTheNextRotation) {
+  const EncryptionKey second = derive_wrapping_key(as_bytes("2")), third = derive_wrapping_key(as_bytes("3"));
+  ASSERT_TRUE(put(wal, "content"));
+  key_file->push_back(second);
+  ASSERT_TRUE(process()->keys().rewrap(tenant));
+  const ListedKeys listed = process()->keys().list(tenant).value();
+  key_file = WrappingKeys{second, third};
+  ASSERT_TRUE(process()->keys().rewrap(tenant));
+  key_file = WrappingKeys{second};
+  ASSERT_TRUE(process()->keys().remove_old_wrappings(tenant, listed));
+  EXPECT_EQ(process()->keys().list(tenant)->wrappings.begin()->second, std::set({second.id, third.id}));
+}
+
+TEST_F(Encryption, AFailedReadDoesNotMakeAStoreSeemPlain) {
+  ASSERT_TRUE(put("markers/1", "marker"));
+  lose("keys/");
+  EXPECT_TRUE(seems_encrypted(*bucket).value());
+  bucket->before = [](MemoryStore::Operation operation, std::string_view) {
+    return operation == MemoryStore::Operation::kGet ? fail(ErrorCode::kUnavailable, "timeout") : Status();
+  };
+  EXPECT_FALSE(seems_encrypted(*bucket).has_value());
+}
+
 // The first put of a project takes several requests. Each half of a rotation runs before any of them.
 TEST_F(Encryption, AKeyThatIsCreatedDuringARotationGetsTheNewWrapping) {
   const EncryptionKey old_key = key_file->front(), new_key = derive_wrapping_key(as_bytes("new"));

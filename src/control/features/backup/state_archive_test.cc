@@ -64,6 +64,20 @@ TEST_F(StateArchive, ChangesAreUploadedAsDiffsUntilTheFullStateIsTenMinutesOld) 
   EXPECT_EQ(download(), expected_);
 }
 
+TEST_F(StateArchive, EarlierStatesStayIfTheNewestCannotBeRead) {
+  StateWriter second;
+  write("a", "1");
+  ASSERT_TRUE(upload(writer_) && upload(second));
+  ASSERT_TRUE(store_.put(objects().back().key, Bytes(100), PutMode::kReplace));
+  EXPECT_FALSE(second.remove_earlier_objects(store_));
+  EXPECT_EQ(objects().size(), 2u);
+}
+
+TEST_F(StateArchive, TheErrorForAReplacedKeyNamesTheObjectThatCouldBeForged) {
+  ASSERT_TRUE(retire_cluster_key(store_, key_));
+  EXPECT_TRUE(download_state(store_, key_).error().hint.contains(objects().at(0).key));
+}
+
 TEST_F(StateArchive, AMissingOrDamagedObjectIsAnErrorAndNotAnOlderState) {
   EXPECT_EQ(download_state(store_, key_).error().code, ErrorCode::kNotFound);
   for (const char* body : {"1", "2"}) {
