@@ -30,7 +30,9 @@ constexpr int kMarkerReadAttempts = 3;
 
 constexpr std::string_view kRevokedIdentity = "revoked";  // The dir_identity of a record that no directory owns.
 
-std::string own_marker_prefix(const Marker::Options& options) { return marker_prefix(options.cluster.id, options.node); }
+std::string own_marker_prefix(const Marker::Options& options) {
+  return marker_prefix(options.cluster.id, options.node);
+}
 
 std::string marker_name(MarkerVersion version) {
   return fmt::format("{:08x}-{:016x}", version.incarnation, version.counter);

@@ -77,8 +77,7 @@ Status finish_key_rotation(state::Cluster& cluster, const std::string& cluster_i
   print_line(
       "Only the key in this file restores the cluster now. Older copies of the object store still need their old key.");
   if (cluster.config.store_encrypted)
-    print_line(
-        "If the old key was exposed, so are all data keys. Then also run 'helium store rotate-key --rewrite'.");
+    print_line("If the old key was exposed, so are all data keys. Then also run 'helium store rotate-key --rewrite'.");
   return {};
 }
 

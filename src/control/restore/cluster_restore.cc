@@ -116,7 +116,8 @@ Status check_key_fits_store(const std::shared_ptr<ObjectStore>& stored, const st
   // The names of the state's objects show whether the key was replaced, or belongs to another cluster.
   const auto downloaded = backup::download_state(store, key);
   if (!downloaded && downloaded.error().code != ErrorCode::kUnavailable) return fail(downloaded.error());
-  return fail(ErrorCode::kInvalid, fmt::format("the cluster key does not decrypt the data keys in {}", store.describe()),
+  return fail(ErrorCode::kInvalid,
+              fmt::format("the cluster key does not decrypt the data keys in {}", store.describe()),
               "Pass the newest key of this cluster with --key-file. A rotation makes the earlier keys obsolete.");
 }
 

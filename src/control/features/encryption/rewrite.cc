@@ -27,8 +27,9 @@ Result<uint64_t> rewrite_older_than(uint64_t version, EncryptedStore& store, con
       Status status = rewrite_if_old(names[done + i]);
       if (status || status.error().code == ErrorCode::kNotFound) return {};  // Its owner may have removed it.
       if (status.error().code == ErrorCode::kCorrupt)
-        status.error().hint = "Run 'helium cluster scrub', and then 'helium store rewrite'. If the scrub neither repairs "
-                              "nor reports the object, no restore needs it, so move it out of the store.";
+        status.error().hint =
+            "Run 'helium cluster scrub', and then 'helium store rewrite'. If the scrub neither repairs "
+            "nor reports the object, no restore needs it, so move it out of the store.";
       return status;
     }));
     HELIUM_TRY(host.progress(done += count, names.size()));

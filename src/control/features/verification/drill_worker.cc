@@ -134,9 +134,8 @@ Status check_restored_branch(state::Cluster& cluster, const state::Endpoint& end
 // Returns the number of branches that it has checked.
 Result<uint64_t> restore_and_check(const state::ClusterDir& live, const DrillRequest& request) {
   const TenantId& id = request.target.tenant;
-  restore::RestoreOptions options{.machine = {{(scratch_dir(live) / "object_store").string(), {}}},
-                                  .accepts_loss = true,
-                                  .encryption = "off"};
+  restore::RestoreOptions options{
+      .machine = {{(scratch_dir(live) / "object_store").string(), {}}}, .accepts_loss = true, .encryption = "off"};
   HELIUM_ASSIGN(options.key, backup::parse_cluster_key(request.cluster_key));
   HELIUM_TRY(make_dirs(scratch_dir(live)));
   HELIUM_TRY(copy_project_backup(live, options.key, request, options.machine.store));
