@@ -391,6 +391,11 @@ paths:
       summary: Create a branch
       description: >-
         The branch starts from the current state of its parent, or from an earlier LSN or time. No data is copied.
+      parameters:
+        - name: if_expires_within
+          in: query
+          description: Refuses the request with status 409 unless the replaced branch expires within this many seconds.
+          schema: {type: integer}
       requestBody:
         content:
           application/json:
@@ -414,6 +419,11 @@ paths:
                       minimum: 1
                       maximum: 31536000
                       description: Sets `expires_at` to this many seconds from now, by the server's clock.
+                    replaces:
+                      type: string
+                      description: >-
+                        The id of a branch to replace, instead of `name`. When the new branch is ready, it gets the name of that
+                        branch, which is deleted with a recovery period. If the creation fails, that branch stays.
                     parent_id: {type: string, description: 'The parent. If you omit it, the default branch is used.'}
                     parent_lsn: {type: string, description: 'The LSN to start from, such as `0/16F9A00`.'}
                     parent_timestamp:
@@ -712,6 +722,11 @@ paths:
               properties:
                 kind: {type: string, enum: [anonymized, schema_only], description: What to copy.}
                 name: {type: string, description: The name of the new branch.}
+                replaces:
+                  type: string
+                  description: >-
+                    The id of a branch to replace, instead of `name`. When the new branch is ready, it gets the name of that
+                    branch, which is deleted with a recovery period. If the creation fails, that branch stays.
                 source_project_id:
                   type: string
                   description: The project of the source, if it is another one. You must be a member of both.

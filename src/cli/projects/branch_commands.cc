@@ -76,9 +76,14 @@ void print_reserved_ids(const json& outcome) {
     print_progress("warning: reserved no ids of {}: {}", name_of(each), terminal_text(field_text(each, "reason")));
 }
 
-Status create_branch(const ProjectClient& project, const BranchArguments& arguments) {
+Status create_branch(const ProjectClient& project, const BranchArguments& arguments,
+                     const std::string& replaced_id = "") {
   HELIUM_ASSIGN(const json parent, project.find_parent(arguments.source));
-  json branch{{"name", arguments.name}, {"parent_id", parent.at("id")}, {"protected", arguments.is_protected}};
+  json branch{{"parent_id", parent.at("id")}, {"protected", arguments.is_protected}};
+  if (replaced_id.empty())
+    branch["name"] = arguments.name;
+  else
+    branch["replaces"] = replaced_id;
   HELIUM_TRY(add_moment(branch, "parent", arguments.moment));
   if (!arguments.expiry.empty()) {
     HELIUM_ASSIGN(branch["expires_at"], api_time(arguments.expiry));
@@ -87,7 +92,11 @@ Status create_branch(const ProjectClient& project, const BranchArguments& argume
   json request{{"branch", branch}};
   if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
   if (arguments.copy.is_set()) return create_branch_copy(project, request, arguments.copy);
-  HELIUM_ASSIGN(const json response, project.api.change("POST", project.path + "/branches", request));
+  HELIUM_ASSIGN(json response, project.api.change("POST", project.path + "/branches", request));
+  if (!replaced_id.empty()) {  // The response may be from before the branch got its name.
+    HELIUM_ASSIGN(const json current, project.api.get(project.path_of(response.at("branch"))));
+    response["branch"] = current.at("branch");
+  }
   if (const std::string time = field_time(response.at("branch"), "parent_timestamp");
       parent.value("has_source", false) && !api_options().as_json)
     print_progress("The branch has the source's data as of {}.",
@@ -150,43 +159,12 @@ Status create_branch_if_missing(const ProjectClient& project, const BranchArgume
   return print_result(response, uri);
 }
 
-// Returns the reason why a child of `parent` cannot replace `old`, or null. `all` has the branches of the project.
-const char* why_not_replaceable(const json& old, const json& parent, const json& all) {
-  const auto is_child = [&](const json& each) { return field_text(each, "parent_id") == field_text(old, "id"); };
-  if (old.at("default") == true) return "is the default branch";
-  if (old.at("protected") == true) return "is protected";
-  if (old.at("id") == parent.at("id")) return "would be the parent of the new branch";
-  return !old.contains("expires_at") && std::ranges::any_of(all, is_child) ? "has child branches" : nullptr;
-}
-
-// The old branch only changes its name until the new one exists, so that a failed creation loses nothing.
 Status create_or_replace_branch(const ProjectClient& project, const BranchArguments& arguments) {
   HELIUM_ASSIGN(const json all, project.branches());
-  for (const json& each : all) {
-    if (field_text(each, "name").starts_with(arguments.name + "_old_"))
-      print_progress("warning: branch '{}' is left from a restore or an interrupted replacement",
-                     field_text(each, "name"));
-  }
   const Result<json> old = pick_by_name(all, "branch", arguments.name);
   if (!old) return create_branch(project, arguments);
-  HELIUM_ASSIGN(const json parent, project.find_parent(arguments.source));
-  if (const char* reason = why_not_replaceable(*old, parent, all))
-    return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' cannot be replaced, because it {}", arguments.name, reason),
-                "Choose another name, or use 'helium branch restore'.");
-  const auto rename_old = [&](const std::string& name) {
-    return project.api.change("PATCH", project.path_of(*old), {{"branch", {{"name", name}}}});
-  };
-  const std::string old_name = name_for_old_state(*old);
-  print_progress("Renaming the existing branch to '{}' until the new one is ready ...", old_name);
-  HELIUM_TRY(rename_old(old_name));
-  if (const Status created = create_branch(project, arguments); !created) {
-    if (!rename_old(field_text(*old, "name")))
-      print_progress("warning: the previous branch is now named '{}'", old_name);
-    return created;
-  }
-  HELIUM_TRY(project.api.change("DELETE", project.path_of(*old)));
-  print_progress("The previous branch is now the deleted branch '{}'.", old_name);
+  HELIUM_TRY(create_branch(project, arguments, field_text(*old, "id")));
+  print_progress("The previous branch is deleted. 'helium branch recover {}' brings it back.", field_text(*old, "id"));
   return {};
 }
 

@@ -79,6 +79,9 @@ clients::PointInTime read_point_in_time(const Input& lsn, const Input& time);
 void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& timeline, const Input& input,
                          state::Instant now);
 json read_annotation(const Input& input);
+// Applies the field `replaces` of a new branch's options, after its creation from `source_id` has been planned.
+void read_replaced_branch(Call& call, control::Operation& operation, const Input& input, const std::string& source_id,
+                          state::Instant now);
 
 // The branch point of a new timeline, and the roles and databases (the catalog) that it inherits. choose_source() picks
 // the given LSN or time, or else the current end of the branch. It sends requests to storage, so call it before

@@ -93,6 +93,17 @@ Status add_timeline(state::TenantConfig& tenant, Operation& operation, const Bra
   return {};
 }
 
+Status check_may_delete(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  HELIUM_TRY(check_unprotected(timeline));
+  if (default_branch(tenant).id == timeline.id)
+    return refuse_branch(timeline, "is the default branch and cannot be deleted",
+                         "Make another branch the default first.");
+  // Children must not delay an expiry, because it also ends the access of a restricted key. They keep their data.
+  if (timeline.branch.is_listed() && timeline.branch.expires_at == 0 && has_listed_children(tenant, timeline))
+    return refuse_branch(timeline, "has child branches and cannot be deleted", "Delete its child branches first.");
+  return {};
+}
+
 }  // namespace
 
 state::TimelineConfig* find_branch_by_id(state::TenantConfig& tenant, std::string_view branch_id) {
@@ -261,17 +272,29 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
 
 Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,
                      state::Instant now) {
-  HELIUM_TRY(check_unprotected(timeline));
-  if (default_branch(tenant).id == timeline.id)
-    return refuse_branch(timeline, "is the default branch and cannot be deleted",
-                         "Make another branch the default first.");
-  // Children must not delay an expiry, because it also ends the access of a restricted key. They keep their data.
-  if (timeline.branch.is_listed() && timeline.branch.expires_at == 0 && has_listed_children(tenant, timeline))
-    return refuse_branch(timeline, "has child branches and cannot be deleted", "Delete its child branches first.");
+  HELIUM_TRY(check_may_delete(tenant, timeline));
   mark_deleted(tenant, timeline, now);
   lock_branch(operation, "delete_timeline", timeline);
   operation.steps.push_back({StepKind::kRemoveEndpoints, timeline.id});
   return {};
+}
+
+Status plan_replacement(const state::TenantConfig& tenant, Operation& operation, const state::TimelineConfig& old) {
+  HELIUM_TRY(check_may_delete(tenant, old));
+  operation.holds.insert(old.branch.id);  // Nothing can now protect it or give it a child.
+  const Step removal{StepKind::kRemoveEndpoints, old.id, operation.steps.at(0).timeline};
+  operation.steps.insert(operation.steps.begin() + 1, removal);
+  return {};
+}
+
+void apply_replacement(state::TenantConfig& tenant, const Operation& operation, state::Instant now) {
+  const Step* removal = operation.find_step(StepKind::kRemoveEndpoints);
+  if (removal == nullptr || !removal->other.is_valid()) return;
+  state::TimelineConfig* old = tenant.find_timeline(removal->timeline);
+  if (old == nullptr) return;
+  const std::string name = old->branch_name;
+  mark_deleted(tenant, *old, now);
+  (void)rename_branch(tenant, *tenant.find_timeline(removal->other), name);  // It fails if the name was the old id.
 }
 
 Status plan_recovery(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline) {

@@ -52,6 +52,12 @@ Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineI
 // Plans a swap, after which the branch that was on timeline `target` is on timeline `other`, and vice versa. Endpoints
 // stay with their branch, and so change timeline too.
 Status plan_swap(Operation& operation, const state::TimelineConfig& target, const state::TimelineConfig& other);
+// Lets the branch that the operation's first step creates replace `old`. It adds a step kRemoveEndpoints for `old`,
+// with the new timeline in Step::other. Errors: those of plan_deletion().
+Status plan_replacement(const state::TenantConfig& tenant, Operation& operation, const state::TimelineConfig& old);
+// Deletes the old branch of such an operation, and gives its name to the new one. Call it in the commit that ends the
+// creation. It does nothing for other operations.
+void apply_replacement(state::TenantConfig& tenant, const Operation& operation, state::Instant now);
 // These functions plan a deletion that can be undone during the recovery period, or the recovery that undoes it.
 Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,
                      state::Instant now);

@@ -117,12 +117,44 @@ def test_create_can_be_repeated(shop, local, remote):
     assert call(remote, *create, "dev", "--if-not-exists").stdout.strip() == url
     assert "--replace or --if-not-exists" in call(remote, *create, "dev").stderr
     assert "not an ordinary child" in call(local, *create, "main", "--if-not-exists").stderr
-    for reason, *arguments in (("default branch", "main"), ("parent", "dev", "--from", "dev"), ("passed", "dev", "--expires", "1 day ago")):
+    for reason, *arguments in (("default branch", "main", "--from", "dev"), ("parent", "dev", "--from", "dev"), ("passed", "dev", "--expires", "1 day ago")):
         assert reason in call(local, *create, *arguments, "--replace").stderr
     assert list(shop.branches()) == ["dev"] and sql(url, "SELECT count(*) FROM product") == 0
     url = call(remote, *create, "dev", "--replace", check=True).stdout.strip()
     assert list(shop.branches()) == ["dev"] and sql(url, "SELECT count(*) FROM product") == 1
-    assert len(shop.branches(include_deleted=True)) == 2
+    assert "dev" in call(local, "helium", "branch", "list", "--deleted").stdout
+
+
+def test_a_replacement_needs_the_right_to_delete(api, shop):
+    def replacement(branch, query="", **options):
+        return "POST", f"{shop.main.project}/branches{query}", {"branch": {"replaces": branch.id, **options}}
+
+    parent = shop.main.child(False, name="parent")
+    child = parent.child(False, name="child")
+    shop.key.expect_error(403, *replacement(child))
+    api.expect_error(400, *replacement(child, name="other"))
+    api.expect_error(409, *replacement(child, "?if_expires_within=600"))
+    assert "child branches" in api.expect_error(422, *replacement(parent))
+    api("PATCH", child.path, {"branch": {"protected": True}})
+    assert "is protected" in api.expect_error(422, *replacement(child))
+    assert shop.branches(include_deleted=True).keys() == {"parent", "child"}
+
+
+@pytest.mark.long
+def test_a_replacement_that_fails_or_is_interrupted_leaves_one_branch(api, shop, local):
+    old = shop.main.child(name="dev")
+    old.sql("UPDATE product SET name = 'old'")
+    replace = "helium", "branch", "create", "dev", "--replace"
+    assert "rule" in call(local, *replace, "--anonymized").stderr
+    assert list(shop.branches()) == ["dev"] and old.sql("TABLE product") == "old"
+
+    with start(local, *replace, "--schema-only") as process:
+        wait_until(lambda: [each["id"] for each in shop.branches().values()] != [old.id], 60, "the new branch")
+        process.kill()
+    wait_until(lambda: list(shop.branches()) == ["dev"] and not api.cluster.status()["operations"], 120, "the replacement")
+    assert sql(call(local, "helium", "branch", "connection-string", "dev", check=True).stdout.strip(), "SELECT count(*) FROM product") == 0
+    call(local, "helium", "branch", "recover", old.id, check=True)
+    assert old.sql("TABLE product") == "old"
 
 
 def test_a_child_outlasts_its_expired_parent(api, shop):

@@ -44,7 +44,9 @@ void check_restricted_branch_options(const Call& call, const Input& branch) {
         kPermissionDenied,
         fmt::format("this API key can create branches only from the current state of {} or of its own branches",
                     call.key.branches_of));
-  if (branch) branch.check_known_fields({"name", "parent_id", "expires_at", "ttl_seconds", "protected", "init_source"});
+  if (branch)
+    branch.check_known_fields(
+        {"name", "replaces", "parent_id", "expires_at", "ttl_seconds", "protected", "init_source"});
   branch["init_source"].one_of({"parent-data"});
 }
 

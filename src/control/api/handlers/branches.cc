@@ -96,6 +96,7 @@ void submit_branch_creation(Call& call) {
     if (!annotation.empty()) timeline.branch.annotation = json_text(annotation);
     for (const Input& endpoint : call.body["endpoints"].items(10)) plan_endpoint(call, operation, timeline, endpoint);
     plan_id_reservation(call, operation, parent_id);
+    read_replaced_branch(call, operation, input, parent_id, now);
   });
 }
 
@@ -105,10 +106,10 @@ json changed_branch_response(Call& call) {
 }
 
 // The client of a temporary branch must neither renew nor delete it after someone has chosen to keep it.
-void check_expiry_condition(Call& call, state::Instant now) {
+void check_expiry_condition(Call& call, const std::string& branch_id, state::Instant now) {
   const Input seconds = call.query["if_expires_within"];
   if (!seconds) return;
-  const state::TimelineConfig& timeline = call.branch();
+  const state::TimelineConfig& timeline = call.branch(branch_id);
   if (timeline.branch.expires_at == 0 || timeline.branch.expires_at > now.at + 1000 * seconds.integer(0, INT32_MAX, 0))
     reject_request(kObjectConflict,
                    fmt::format("the expiry time of branch '{}' was removed or extended, so the branch stays",
@@ -116,7 +117,7 @@ void check_expiry_condition(Call& call, state::Instant now) {
 }
 
 void update_branch(Call& call, control::Operation& operation, state::Instant now) {
-  check_expiry_condition(call, now);
+  check_expiry_condition(call, call.path["branch"], now);
   operation.shares = {operation.branch_id = call.branch().branch.id};
   state::TimelineConfig& timeline = call.branch();
   read_branch_options(call.project(), timeline, call.body["branch"].required(), now);
@@ -132,7 +133,7 @@ void make_default(Call& call, control::Operation& operation, state::Instant) {
 }
 
 void delete_branch(Call& call, control::Operation& operation, state::Instant now) {
-  check_expiry_condition(call, now);
+  check_expiry_condition(call, call.path["branch"], now);
   const bool is_permanent = call.query["hard_delete"].flag();
   state::TimelineConfig& timeline = is_permanent ? call.any_branch(call.path["branch"]) : call.branch();
   if (is_permanent && timeline.branch.expires_at != 0 && !control::listed_children(call.project(), timeline).empty())
@@ -199,6 +200,24 @@ void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& tim
   or_reject(
       control::set_lifetime(tenant, timeline, input["protected"].flag(timeline.branch.is_protected), expires_at, now));
   timeline.branch.updated_at = now.at;
+}
+
+void read_replaced_branch(Call& call, control::Operation& operation, const Input& input, const std::string& source_id,
+                          state::Instant now) {
+  const Input id = input["replaces"];
+  if (!id) return;
+  if (input["name"]) id.reject("cannot be combined with name, because the new branch gets the name of the old one");
+  const state::TimelineConfig& old = call.branch(id.text());
+  authorize(call, Permission::kChange, {.timeline = &old});
+  check_expiry_condition(call, id.text(), now);
+  if (old.branch.id == source_id)
+    reject_request(
+        kNotAllowed,
+        fmt::format("branch '{}' cannot be replaced, because it is the parent of the new branch", old.branch_name),
+        "Choose another name, or restore the branch.");
+  or_throw(control::plan_replacement(call.project(), operation, old));
+  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, old.id});
+  call.audit_details["replaces"] = old.branch.id;
 }
 
 json read_annotation(const Input& input) {

@@ -106,7 +106,7 @@ MaskingRules rules_of_filled_copy(MaskingRules rules, const state::TimelineConfi
 
 // What the routes that create a copy have in common.
 struct CopyRequest {
-  Input options;  // Has the fields name, protected and expires_at.
+  Input options;  // Has the fields name, replaces, protected and expires_at.
   Input source_project, source_branch, lsn, time, endpoints, annotation;
   Input rules{};  // If absent, the source's stored rules apply.
   bool is_anonymized = false, awaits_rows = false, keeps_unlisted = false;
@@ -177,6 +177,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
                           {"kind", request.is_anonymized ? "anonymized" : "schema_only"}};
     for (const Input& endpoint : request.endpoints.items(10)) plan_endpoint(call, operation, timeline, endpoint);
     if (request.refresh) plan_refreshing_copy(call, operation, request.refresh);
+    read_replaced_branch(call, operation, request.options, source_id, now);
   });
 }
 
@@ -207,7 +208,7 @@ void create_neon_anonymized_branch(Call& call) {
 void create_copy(Call& call) {
   const Input& body = call.body;
   body.check_known_fields({"kind", "name", "source_project_id", "source_branch_id", "source_lsn", "source_timestamp",
-                           "masking_rules", "expires_at", "protected", "endpoints", "refresh"});
+                           "masking_rules", "expires_at", "protected", "endpoints", "refresh", "replaces"});
   const bool is_anonymized = body["kind"].required().one_of({"anonymized", "schema_only"}) == "anonymized";
   for (const char* field : {"masking_rules", "refresh"}) {
     if (!is_anonymized && body[field]) body[field].reject("needs the kind anonymized");

@@ -42,8 +42,11 @@ json created_branch_response(Call& call) {
   const Result<json> reserved =
       merges::reserve_ids(call.engine, call.cluster, call.operation.tenant, call.operation.branch_id);
   if (!reserved) {
-    reject_request(kNotAllowed, "could not reserve ids: " + control::public_text(reserved.error()),
-                   delete_new_branch(call) ? "The branch was not created." : "Delete the new branch, and try again.");
+    std::string hint =
+        delete_new_branch(call) ? "The branch was not created." : "Delete the new branch, and try again.";
+    if (const Input replaced = call.body["branch"]["replaces"])
+      hint += fmt::format(" To get the replaced branch back, recover {}.", replaced.text());
+    reject_request(kNotAllowed, "could not reserve ids: " + control::public_text(reserved.error()), hint);
   }
   or_throw(call.cluster.refresh());
   json response = new_branch_response(call);

@@ -115,6 +115,7 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   }
   ++operation.next_step;
   if (creates && std::exchange(timeline->creation, std::nullopt)) timeline->start_lsn = *outcome;
+  if (creates) apply_replacement(*tenant, operation, now);
   if (step.kind == StepKind::kClose) timeline->branch.is_closed = true;
   if (step.kind == StepKind::kSwap) swap_branches(*tenant, *timeline, *tenant->find_timeline(step.other), now);
   if (step.kind == StepKind::kPurge) remove_purged(config, *tenant, step.timeline);
