@@ -15,14 +15,21 @@ function appendValues(file, values) {
   }
 }
 
-async function deletePreview(project, name, origin, parentId) {
+/** With this query string, a request fails if someone has chosen to keep the existing branch. */
+const EXPIRY_CONDITION = `?if_expires_within=${2 * input('ttl-seconds')}`;
+
+async function findPreview(project, name, origin) {
   const { branches, annotations } = await project.searchBranches(name);
   const branch = branches.find((each) => each.name === name);
-  if (!branch) return;
-  if (branch.id === parentId) throw new Error(`branch '${name}' cannot be its own parent. Choose another name.`);
-  if (annotations[branch.id]?.value.github !== origin)
+  if (branch && annotations[branch.id]?.value.github !== origin)
     throw new Error(`branch '${name}' exists, but was not created for ${origin}. Set the input 'name' to another one.`);
-  await project.request('DELETE', `/branches/${branch.id}?if_expires_within=${2 * input('ttl-seconds')}`);
+  return branch;
+}
+
+async function deletePreview(project, name, origin) {
+  const branch = await findPreview(project, name, origin);
+  if (!branch) return;
+  await project.request('DELETE', `/branches/${branch.id}${EXPIRY_CONDITION}`);
   console.log(`Deleted branch '${name}' (${branch.id}).`);
 }
 
@@ -48,9 +55,9 @@ async function run() {
   if (number && input('migrate') && event.pull_request.head.repo?.full_name !== process.env.GITHUB_REPOSITORY)
     throw new Error('the action does not run the migration of a fork, which could read the API key and the data.');
   const parentId = await project.parentId(input('parent'));
-  await deletePreview(project, name, origin, parentId);
-  const options = { name, parent_id: parentId, ttl_seconds: input('ttl-seconds') };
-  const created = await project.createBranch(options, { github: origin });
+  const old = await findPreview(project, name, origin);
+  const options = { ...(old ? { replaces: old.id } : { name }), parent_id: parentId, ttl_seconds: input('ttl-seconds') };
+  const created = await project.createBranch(options, { github: origin }, EXPIRY_CONDITION);
   await project.waitFor(created);
   for (const each of created.connection_uris ?? []) workflowCommand('add-mask', each.connection_parameters.password);
   const { id } = created.branch;

@@ -64,8 +64,9 @@ export class Project {
   }
 
   /** Creates a branch with an endpoint. Pass the response to waitFor() before you connect. */
-  createBranch(branch, annotation) {
-    return this.request('POST', '/branches', { branch, endpoints: [{ type: 'read_write' }], annotation_value: annotation });
+  createBranch(branch, annotation, query = '') {
+    const body = { branch, endpoints: [{ type: 'read_write' }], annotation_value: annotation };
+    return this.request('POST', `/branches${query}`, body);
   }
 
   /** Waits until the operations of a response have finished. */

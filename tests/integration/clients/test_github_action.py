@@ -66,6 +66,7 @@ def run_workflow(event, checkout, values, runner_variables):
             assert step["with"].keys() <= action["inputs"].keys()
             inputs = {name: each["default"] for name, each in action["inputs"].items() if "default" in each} | step["with"]
             variables |= {f"INPUT_{name.upper()}": values[value.strip("${ }")] if "${{" in value else value for name, value in inputs.items()}
+            variables |= runner_variables  # A test may override an input.
             command = ["node", checkout / step["uses"] / action["runs"]["main"]]
         result = subprocess.run(command, cwd=checkout, env=variables, stdout=subprocess.PIPE, text=True, timeout=300)
         log += result.stdout
@@ -102,6 +103,9 @@ def test_a_pull_request_gets_a_branch_and_one_comment_with_its_schema_changes(ap
     push("synchronize", "ALTER TABLE product ADD price money; CREATE INDEX by_price ON product (price)")
     assert list(shop.branches()) == ["preview/7"] and len(github.comments) == 101 and github.comments[0]["body"].endswith("please")
     assert "CREATE INDEX by_price" in github.comments[100]["body"] and "numeric" not in github.comments[100]["body"]
+    preview = shop.branches()["preview/7"]["id"]
+    _, log = run_workflow("synchronize", temp_dir, values, runner_variables | {"INPUT_TTL-SECONDS": str(8 * 86400)})
+    assert "7 days" in log and shop.branches()["preview/7"]["id"] == preview
     push("closed", "")
     assert not shop.branches()
 
