@@ -4635,6 +4635,9 @@ components:
           type: string
           enum: [parent-data, schema-only]
           description: The value is `schema-only` for a schema-only or anonymized branch.
+        belongs_to_another_key:
+          type: boolean
+          description: True if the branch belongs to a restricted key other than the caller. Only a request for one branch returns it.
         cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
         written_data_bytes: {type: integer, description: The WAL that was written this month.}
         data_transfer_bytes: {type: integer, description: Always 0.}

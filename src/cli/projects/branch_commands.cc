@@ -149,6 +149,12 @@ Status create_branch_if_missing(const ProjectClient& project, const BranchArgume
                 "Choose another name, or use 'helium branch connection-string'.");
   HELIUM_TRY(wait_for_branch_creation(project, *existing));
   HELIUM_ASSIGN(json response, project.api.get(project.path_of(*existing)));
+  if (response.at("branch").value("belongs_to_another_key", false))
+    return fail(
+        ErrorCode::kExists,
+        fmt::format("branch '{}' exists, but belongs to a restricted API key, whose holder can read and change it",
+                    arguments.name),
+        "Choose another name, or pass --replace instead of --if-not-exists.");
   print_progress("Branch '{}' already exists ({}).", arguments.name, field_text(*existing, "id"));
   HELIUM_ASSIGN(const json databases, project.list_in(*existing, "databases"));
   if (arguments.has_no_endpoint || databases.empty())

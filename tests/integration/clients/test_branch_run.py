@@ -116,6 +116,8 @@ def test_create_can_be_repeated(shop, local, remote):
     sql(url, "DELETE FROM product")
     assert call(remote, *create, "dev", "--if-not-exists").stdout.strip() == url
     assert "--replace or --if-not-exists" in call(remote, *create, "dev").stderr
+    refused = call(local, *create, "dev", "--if-not-exists")
+    assert "belongs to a restricted API key" in refused.stderr and (refused.returncode, refused.stdout) == (1, "")
     assert "not an ordinary child" in call(local, *create, "main", "--if-not-exists").stderr
     for reason, *arguments in (("default branch", "main", "--from", "dev"), ("parent", "dev", "--from", "dev"), ("passed", "dev", "--expires", "1 day ago")):
         assert reason in call(local, *create, *arguments, "--replace").stderr

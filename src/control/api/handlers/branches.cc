@@ -68,6 +68,9 @@ json get_branch(Call& call) {
     view["logical_size"] = clients::number_field(*size, "logical_bytes");
     if (size->value("is_archived", false)) view["current_state"] = "archived";
   }
+  if (!call.key.is_restricted() && timeline.branch.expires_at != 0 &&
+      or_throw(control::load_catalog(call.cluster, timeline.id)).is_restricted)
+    view["belongs_to_another_key"] = true;
   return {{"branch", view}, {"annotation", annotation_view(timeline.branch)}};
 }
 
