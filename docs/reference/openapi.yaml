@@ -2203,6 +2203,10 @@ paths:
                   type: array
                   items: {$ref: '#/components/schemas/ScheduleItem'}
                   description: Up to 10 items. An empty list removes the schedule.
+                previous:
+                  type: array
+                  items: {$ref: '#/components/schemas/ScheduleItem'}
+                  description: The schedule that you have read. If it has changed since, the request fails with status 409.
               required: [schedule]
       responses:
         '200': {description: Success., content: {application/json: {schema: {type: object}}}}

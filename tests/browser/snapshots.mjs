@@ -96,7 +96,9 @@ await runSteps(browser, {
     const weekly = { frequency: 'weekly', day: 7, hour: 0, retention_seconds: 14 * 86_400 };
     assert.deepEqual((await api('GET', path)).schedule, [{ ...yearly, hour: 5 }, weekly]);
     await user.click(/^Remove: Every year/);
+    const sent = user.page.waitForRequest((request) => request.method() === 'PUT');
     await user.submit('Remove');
+    assert.deepEqual((await sent).postDataJSON().previous, [{ ...yearly, hour: 5 }, weekly]);
     assert.deepEqual((await api('GET', path)).schedule, [weekly]);
   },
 

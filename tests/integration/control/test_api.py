@@ -258,7 +258,9 @@ def test_a_schedule_takes_one_snapshot_for_all_missed_runs(api, main):
     hour = (datetime.datetime.now(datetime.timezone.utc).hour + 12) % 24
     schedule = {"schedule": [{"frequency": "daily", "hour": hour, "retention_seconds": 3600},
                              {"frequency": "weekly", "hour": hour, "day": 7, "retention_seconds": 86400}]}
-    api("PUT", path, schedule)
+    api("PUT", path, schedule | {"previous": []})
+    api.expect_error(409, "PUT", path, {"schedule": [{"frequency": "hourly"}], "previous": []})
+    api("PUT", path, schedule | {"previous": schedule["schedule"]})
     assert api("GET", path) == schedule
 
     def snapshots():

@@ -43,7 +43,7 @@ export function ScheduleCard({ branch }: { branch: Branch }) {
     queryClient.setQueryData(['api', path], { schedule });
     const index = old ? schedule.findIndex((each) => JSON.stringify(each) === JSON.stringify(old)) : schedule.length;
     if (index < 0) throw new Error('Somebody else has changed this entry. Close the dialog to see the schedule.');
-    await change('PUT', path, { schedule: schedule.toSpliced(index, 1, ...entries) });
+    await change('PUT', path, { schedule: schedule.toSpliced(index, 1, ...entries), previous: schedule });
   }
 
   const edit = (old?: Entry) =>

@@ -39,6 +39,12 @@ void put_schedule(Call& call, control::Operation& operation, state::Instant now)
   operation.shares = {operation.branch_id = call.branch().branch.id};
   call.path["project"] = to_string(operation.tenant);
   control::Schedule schedule = load_schedule(call);
+  if (const Input previous = call.body["previous"]) {
+    control::Schedule expected;
+    for (const Input& item : previous.items(kScheduleItemsMax)) expected.items.push_back(read_schedule_item(item));
+    if (schedule_view(expected) != schedule_view(schedule))
+      reject_request(kObjectConflict, "another request has just changed the backup schedule", "Try again.");
+  }
   // Start the new schedule from now, so that its past times trigger no snapshot. If a snapshot is already due under
   // the old schedule, leave served_at unchanged so that it is still taken.
   if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;
