@@ -138,6 +138,9 @@ def test_one_of_several_concurrent_edits_of_a_saved_query_wins(api, console, mai
     elsewhere = one.replace(main.project_id, api.project().project_id)
     for method in ("GET", "PATCH", "DELETE"):
         api.expect_error(404, method, elsewhere, saved_query(version=1) if method == "PATCH" else None)
+    for control in "\u061c\u200f\u202a\u202e\u2066\u2069":
+        assert f"U+{ord(control):04X}" in api.expect_error(400, "PATCH", one, saved_query(sql=f"SELECT /*{control}*/", version=1))
+        api.expect_error(400, "POST", path, saved_query(name=f"a{control}", sql="SELECT"))
     assert "version is required" in api.expect_error(400, "PATCH", one, saved_query(sql="SELECT"))
 
     with ThreadPoolExecutor(8) as pool:

@@ -70,8 +70,21 @@ void check_saved_query_fits(Call& call, const SavedQuery& query) {
                    "Delete some first.");
 }
 
+// These characters (Unicode's property Bidi_Control) can make a statement look like part of a comment or a string.
+void check_has_no_bidi_control(const Input& field) {
+  const std::string text = field.text();
+  for (const int code :
+       {0x61C, 0x200E, 0x200F, 0x202A, 0x202B, 0x202C, 0x202D, 0x202E, 0x2066, 0x2067, 0x2068, 0x2069}) {
+    const auto utf8 = parse_json(fmt::format(R"("\u{:04X}")", code)).get<std::string>();
+    if (text.contains(utf8))
+      field.reject(fmt::format("must not contain the bidirectional control character U+{:04X}", code),
+                   fmt::format(R"(Remove it. In an SQL string, you can write it as U&'\{:04X}'.)", code));
+  }
+}
+
 // Applies the fields of `input` to `query`, and stages the result as its next version.
 SavedQuery stage_saved_query(Call& call, SavedQuery query, const Input& input) {
+  for (const char* field : {"name", "sql"}) check_has_no_bidi_control(input[field]);
   query.name = input["name"].text(query.name);
   or_reject(state::check_label("query", query.name));
   query.sql = input["sql"].text(query.sql);
