@@ -4,7 +4,7 @@ import { change } from '../../api/client';
 import { useScope } from '../../shell/scope';
 import { type Fields, Form, notify } from '../../ui/dialogs';
 import { Card, Note, Page } from '../../ui/layout';
-import { PASSWORD_LENGTH_MIN } from './roles';
+import { NewPasswordInput } from './new_password_input';
 
 export default function AccountScreen() {
   const { user } = useScope();
@@ -57,15 +57,7 @@ export default function AccountScreen() {
                   autoComplete="current-password"
                 />
               )}
-              <TextInput
-                name="password"
-                type="password"
-                label="New password"
-                required
-                minLength={PASSWORD_LENGTH_MIN}
-                description={`At least ${PASSWORD_LENGTH_MIN} characters.`}
-                autoComplete="new-password"
-              />
+              <NewPasswordInput label="New password" />
             </Form>
           </div>
         </Card>

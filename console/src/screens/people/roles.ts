@@ -16,5 +16,3 @@ export const INHERITED_ROLE_CHOICES = [
   { value: 'viewer', label: 'Viewers and members see the project, but no data' },
   { value: 'none', label: 'Viewers and members do not see the project' },
 ];
-
-export const PASSWORD_LENGTH_MIN = 10;

@@ -9,7 +9,8 @@ import { type Fields, Form } from '../../ui/dialogs';
 import { capitalize } from '../../ui/format';
 import { Note } from '../../ui/layout';
 import { ActionButton, Loading } from '../../ui/states';
-import { MEMBER_ROLES, PASSWORD_LENGTH_MIN } from '../people/roles';
+import { NewPasswordInput } from '../people/new_password_input';
+import { MEMBER_ROLES } from '../people/roles';
 import { SignInFrame } from './frame';
 import { signIn, startSingleSignOn, useSingleSignOn } from './session';
 
@@ -90,15 +91,7 @@ export function InvitationScreen() {
             />
           )}
           {!isSignedIn && !hasAccount && (
-            <TextInput
-              name="password"
-              type="password"
-              label="Choose a password"
-              required
-              minLength={PASSWORD_LENGTH_MIN}
-              description={`At least ${PASSWORD_LENGTH_MIN} characters.`}
-              autoComplete="new-password"
-            />
+            <NewPasswordInput label="Choose a password" />
           )}
         </Form>
       )}
