@@ -1,1 +1,1 @@
-add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller copies sources)
+add_component(findings UNOPTIMIZED PRECOMPILED control DEPS controller copies people sources)

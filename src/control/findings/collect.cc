@@ -2,6 +2,7 @@
 
 #include <future>
 #include "control/clients/health_check.h"
+#include "control/findings/key_findings.h"
 #include "control/findings/node_findings.h"
 #include "control/findings/storage_findings.h"
 #include "control/findings/zone_loss.h"
@@ -74,6 +75,7 @@ Findings judge(const state::Cluster& cluster, const Observations& observed, Scop
   add_branch_findings(cluster, observed.storage, findings);
   add_source_findings(cluster, findings);
   add_refresh_findings(cluster, findings);
+  add_key_findings(cluster, findings);
   add_backup_findings(cluster, observed.recovery_point, findings);
   add_certificate_findings(own, node::find_expiring_certificates(cluster), findings);
   if (observed.nodes.has_leader && config.nodes.size() > 1)

@@ -67,6 +67,7 @@ inline constexpr Kind kKinds[] = {
     {"move_failing", Level::kWarning, "A repair or a move does not finish."},
     {"disk_low", Level::kWarning, "Caches and temporary files may soon be unable to grow."},
     {"slot_holds_wal", Level::kWarning, "Storage grows, and VACUUM cannot clean the catalogs."},
+    {"key_creator_inactive", Level::kWarning, "Requests with this API key fail, or will soon."},
     {"refresh_failed", Level::kWarning, "An anonymized branch serves older data than its schedule promises."},
     {"generation_outdated", Level::kWarning, "Branches have values that are masked by now, or retain an old copy."},
     {"certificate_expiring", Level::kWarning, "Connections that verify the certificate will fail soon."},

@@ -342,6 +342,21 @@ def provider(api, tmp_path):
             process.kill()
 
 
+def check_keys_need_a_recent_sign_in(cluster, sign_in):
+    admin = sign_in()
+    cluster.helium("user", "set-role", admin.user["id"], "admin")
+    keys = [Api(cluster, admin("POST", scope + "/api_keys", {"key_name": "of an absent admin"})["key"]) for scope in ("", ORG)]
+    keys.append(Api(cluster, keys[1]("POST", ORG + "/api_keys", {"key_name": "derived"})["key"]))
+    for further_days, status, has_finding in (22, 200, False), (7, 200, True), (2, 401, True):
+        cluster.state_sql("UPDATE documents SET body = json_set(body, '$.signed_in_at', (body ->> 'signed_in_at') - ?) "
+                          "WHERE kind = 'user' AND id = ?", further_days * 86400_000, admin.user["id"])
+        assert [each.send("GET", "/projects")[0] for each in keys] == 3 * [status]
+        assert ("key_creator_inactive" in cluster.run("doctor", "--json", check=False).stdout) == has_finding
+    sign_in()
+    assert [each.send("GET", "/projects")[0] for each in keys] == 3 * [200]
+    cluster.helium("user", "set-role", admin.user["id"], "viewer")
+
+
 def check_required_single_sign_on(api, main, team, sso_user, sso_key):
     """Leaves single sign-on required, and an open invitation for late@example.com."""
     cluster, operator, admin = api.cluster, team["operator"], team["operator"].invite("local@example.com", "admin")
@@ -432,6 +447,7 @@ def test_single_sign_on(api, main, team, provider):
         assert "has not verified" in cluster.expect_error(*command, "guest@example.com", "viewer")
         cluster.helium(*command, unverified, "viewer")
 
+    check_keys_need_a_recent_sign_in(cluster, lambda: sign_in("two"))
     check_required_single_sign_on(api, main, team, sign_in("one"), key)
     accounts["three"] = {"email": "late@example.com", "email_verified": True}
     assert sign_in("three").user["organizations"][0]["role"] == "guest"

@@ -40,7 +40,12 @@ void identify_key_user(const state::Cluster& cluster, const control::ApiKey& key
                    "Ask an admin of the organization for a new key.");
   if (!key.source_user.empty()) {
     const people::User creator = or_throw(people::load_user(cluster, key.source_user));
-    caller.has_inactive_creator = is_sign_in_overdue(creator) || !people::check_account_is_allowed(cluster, creator);
+    if (is_sign_in_overdue(creator))
+      reject_request(
+          kUnauthenticated,
+          fmt::format("the user who created this API key has not signed in for {} days", people::kSsoKeyDays),
+          "Let that user sign in to the console, or let another admin create a new key.");
+    caller.has_inactive_creator = !people::check_account_is_allowed(cluster, creator);
   }
   if (key.user.empty()) return;
   caller.user = load_caller(cluster, key.user);

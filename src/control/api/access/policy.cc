@@ -31,7 +31,7 @@ Status check_kind_of_caller(Permission permission, const AccessFacts& facts) {
   if (facts.is_expiring_key && !facts.is_get && (permission == kPeople || permission == kOperator))
     return deny("an API key that expires cannot make this request", "Use the console, or a key that does not expire.");
   if (facts.has_inactive_creator && !facts.is_get && permission == kPeople)
-    return deny("this API key cannot manage people, because its creator has not recently signed in with single sign-on",
+    return deny("this API key cannot manage people, because its creator does not use the required single sign-on",
                 "Use the console, or let an admin create a new key.");
   if (permission == kSession && !facts.has_session) return deny("this route needs a console session, not an API key");
   if (permission == kOperator && !facts.is_operator) return deny("only the server's operator can make this request");
