@@ -10,6 +10,7 @@
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "common/http/socket_client.h"
+#include "common/object_store/move/move_records.h"
 #include "control/features/backup/state_upload.h"
 #include "control/nodes/orders.h"
 #include "control/store/keys.h"
@@ -53,6 +54,19 @@ Status check_may_adopt(const state::ClusterConfig& config, state::NodeId id, con
               "node, stop it first.");
 }
 
+// Returns the content of each node's heartbeat (see move_heartbeat_key()). Most stores have none.
+Result<std::map<state::NodeId, Bytes>> read_move_heartbeats(ObjectStore& store, const state::ClusterConfig& config) {
+  std::map<state::NodeId, Bytes> heartbeats;
+  for (const state::NodeConfig& node : config.nodes) {
+    const Result<Bytes> content = store.get(move_heartbeat_key(config.cluster_id, node.id));
+    if (content)
+      heartbeats[node.id] = *content;
+    else if (content.error().code != ErrorCode::kNotFound && content.error().code != ErrorCode::kCorrupt)
+      return fail(content.error());
+  }
+  return heartbeats;
+}
+
 }  // namespace
 
 Result<NodeMarkers> read_node_markers(ObjectStore& store, const state::ClusterConfig& config) {
@@ -77,10 +91,13 @@ Result<std::set<state::NodeId>> find_surviving_nodes(ObjectStore& store, const s
     silent.insert(id);
     if (record) timeout = std::max(timeout, marker_silence_timeout(*record));
   }
+  HELIUM_ASSIGN(auto first_heartbeats, read_move_heartbeats(store, config));
+  auto deadline = before.read_at + timeout;
+  if (!first_heartbeats.empty()) deadline = std::max(deadline, std::chrono::steady_clock::now() + kShortestNodeWait);
   if (!silent.empty()) print_progress("Looking for nodes that still run ...");
-  for (bool is_last_round = false; !silent.empty() && !is_last_round;) {
+  for (bool is_last_round = false; (!silent.empty() || !first_heartbeats.empty()) && !is_last_round;) {
     std::this_thread::sleep_for(std::chrono::milliseconds(250));
-    is_last_round = std::chrono::steady_clock::now() >= before.read_at + timeout;
+    is_last_round = std::chrono::steady_clock::now() >= deadline;
     for (const state::NodeId id : std::set(silent)) {
       HELIUM_ASSIGN(const std::optional<MarkerRecord> now, read_marker(store, config.cluster_id, id));
       if (!now || now == before.records.at(id)) continue;
@@ -88,6 +105,12 @@ Result<std::set<state::NodeId>> find_surviving_nodes(ObjectStore& store, const s
       silent.erase(id);
       survivors.insert(id);
     }
+  }
+  HELIUM_ASSIGN(const auto last_heartbeats, read_move_heartbeats(store, config));
+  for (const auto& [id, heartbeat] : last_heartbeats) {
+    if (heartbeat == first_heartbeats[id]) continue;
+    HELIUM_TRY(check_may_adopt(config, id, {}));
+    survivors.insert(id);
   }
   for (const state::NodeConfig& node : config.nodes)
     print_line("Node '{}' {}", node.name, survivors.contains(node.id) ? "has survived" : "does not run");

@@ -1,7 +1,8 @@
 // Finds the nodes that have survived the loss of the first node, and makes them follow the restored cluster.
 //
-// A node has survived if it renews its marker in the store that is being restored. No other node is contacted, so a
-// restore from a copy of the store never touches the real nodes. The functions block and print their progress.
+// A node has survived if it renews its marker or the heartbeat of a move in the store that is being restored. No other
+// node is contacted, so a restore from a copy of the store never touches the real nodes. The functions block and print
+// their progress.
 #pragma once
 
 #include <chrono>

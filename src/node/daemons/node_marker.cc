@@ -47,26 +47,20 @@ Result<std::shared_ptr<Marker>> open_marker(const state::ClusterDir& cluster) {
 Result<std::shared_ptr<ObjectStore>> open_finished_move_target(const state::ClusterDir& cluster) {
   const std::optional<StoreMove>& move = cluster.config.store_move;
   if (!move || move->phase == StoreMovePhase::kCopying) return nullptr;
-  HELIUM_ASSIGN(const auto source, open_untested_store(cluster.object_store().value()));
-  HELIUM_ASSIGN(const bool has_moved, MoveRecords(*source, cluster.config.cluster_id).has(MoveRecords::kMoved));
-  if (!has_moved) return nullptr;
+  // The test of the store must not create an encryption key in an unfinished target.
+  HELIUM_ASSIGN(const auto plain, open_responding_store(move->target));
+  HELIUM_ASSIGN(const bool is_complete, MoveRecords(*plain, cluster.config.cluster_id).has(MoveRecords::kComplete));
+  if (!is_complete) return nullptr;
   StoreLocation location = move->target;
   if (move->is_target_encrypted) location.key_file = cluster.store_key_file();
-  HELIUM_ASSIGN(const auto target, open_responding_store(location));
-  HELIUM_ASSIGN(const bool is_complete, MoveRecords(*target, cluster.config.cluster_id).has(MoveRecords::kComplete));
-  return is_complete ? target : nullptr;
+  return open_untested_store(location);
 }
 
-Status copy_marker_to_move_target(const state::ClusterDir& cluster) {
+Status put_heartbeat_in_move_target(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const auto target, open_finished_move_target(cluster));
   if (!target) return {};
-  HELIUM_ASSIGN(const auto source, open_untested_store(cluster.object_store().value()));
-  const std::string prefix = marker_prefix(cluster.config.cluster_id, marker_node(cluster.config));
-  HELIUM_ASSIGN(const std::vector<ObjectInfo> records, source->list(prefix));
-  if (records.empty()) return {};
-  HELIUM_ASSIGN(const Bytes newest, source->get(records.back().key));
-  const Status put = target->put(records.back().key, newest, PutMode::kIfAbsent);
-  return put || put.error().code == ErrorCode::kExists ? Status() : put;
+  return target->put(move_heartbeat_key(cluster.config.cluster_id, cluster.config.own_node),
+                     as_bytes(std::to_string(random_u64())), PutMode::kReplace);
 }
 
 Status record_marker_outcome(const state::ClusterDir& cluster, const Status& outcome) {

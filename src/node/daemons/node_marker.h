@@ -25,11 +25,11 @@ inline state::NodeId marker_node(const state::ClusterConfig& config) {
 // Returns this machine's marker, or the errors of open_store(). The cluster must have an object store.
 Result<std::shared_ptr<Marker>> open_marker(const state::ClusterDir& cluster);
 
-// Returns the target of a move if this node is still paused, but the records in both stores already send a restore to
-// the target. Otherwise it returns null. Errors: those of the stores.
+// Returns the target of a move if this node is still paused, but a restore already accepts the target. Otherwise it
+// returns null. It makes no request to the source. Errors: those of the target.
 Result<std::shared_ptr<ObjectStore>> open_finished_move_target(const state::ClusterDir& cluster);
-// Copies this node's newest marker record to that target, if there is one, so that a restore sees that the node runs.
-Status copy_marker_to_move_target(const state::ClusterDir& cluster);
+// Changes this node's heartbeat in that target, if there is one, so that a restore sees that the node runs.
+Status put_heartbeat_in_move_target(const state::ClusterDir& cluster);
 
 // Updates the file `fenced` with the outcome of a call of the marker, and then returns check_not_fenced().
 Status record_marker_outcome(const state::ClusterDir& cluster, const Status& outcome);

@@ -27,6 +27,16 @@ Status stop_fenced_node(const state::ClusterDir& cluster) {
   return stopped;
 }
 
+// This has its own thread, because a request to the source of the move may hang.
+PeriodicTask start_move_heartbeat(const state::ClusterDir& cluster) {
+  return PeriodicTask(
+      std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately,
+      [own = std::make_shared<state::ClusterDir>(cluster)] {
+        if (own->refresh() && own->config.store_move && node::check_not_removed(*own) && node::check_not_fenced(*own))
+          (void)node::put_heartbeat_in_move_target(*own);  // The next run repeats it.
+      });
+}
+
 class MarkerWatch {
  public:
   MarkerWatch(state::ClusterDir cluster, StoreContact& contact) : cluster_(std::move(cluster)), contact_(contact) {}
@@ -58,9 +68,7 @@ class MarkerWatch {
     const auto now = std::chrono::steady_clock::now();
     if (now < check_at_ && node::check_not_fenced(cluster_)) return {};
     check_at_ = now + std::chrono::seconds(5);
-    HELIUM_TRY(marker_->check());
-    (void)node::copy_marker_to_move_target(cluster_);  // The next check repeats it.
-    return {};
+    return marker_->check();
   }
 
   state::ClusterDir cluster_;
@@ -68,6 +76,7 @@ class MarkerWatch {
   std::shared_ptr<Marker> marker_;
   std::chrono::steady_clock::time_point retry_at_, check_at_;
   bool was_allowed_ = true;
+  PeriodicTask move_heartbeat_ = start_move_heartbeat(cluster_);
 };
 
 }  // namespace

@@ -12,15 +12,19 @@
 namespace helium::supervisor {
 namespace {
 
-// A restore from a copy of the object store has the right key too, but it has not claimed this node's store.
-Status check_restore_owns_store(const state::ClusterDir& cluster, const node::Takeover& takeover) {
-  HELIUM_ASSIGN(std::shared_ptr<ObjectStore> store, node::open_finished_move_target(cluster));
-  if (!store) {
-    HELIUM_ASSIGN(store, open_store(cluster.object_store().value()));
-  }
-  HELIUM_ASSIGN(const std::optional<MarkerRecord> owner, read_marker(*store, cluster.config.cluster_id));
+Status check_restore_owns(ObjectStore& store, const std::string& cluster_id, const node::Takeover& takeover) {
+  HELIUM_ASSIGN(const std::optional<MarkerRecord> owner, read_marker(store, cluster_id));
   if (owner && owner->version.incarnation == takeover.incarnation && owner->store_id == takeover.store_id) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("the restore does not own object store {}", store->describe()));
+  return fail(ErrorCode::kInvalid, fmt::format("the restore does not own object store {}", store.describe()));
+}
+
+// A restore from a copy of the object store has the right key too, but it has not claimed this node's store. At the end
+// of a move, it may have claimed either store, and the other one may be gone.
+Status check_restore_owns_store(const state::ClusterDir& cluster, const node::Takeover& takeover) {
+  const std::shared_ptr<ObjectStore> target = node::open_finished_move_target(cluster).value_or(nullptr);
+  if (target && check_restore_owns(*target, cluster.config.cluster_id, takeover)) return {};
+  HELIUM_ASSIGN(const auto store, open_store(cluster.object_store().value()));
+  return check_restore_owns(*store, cluster.config.cluster_id, takeover);
 }
 
 Status serve_takeover(const std::string& request) {

@@ -140,9 +140,12 @@ def test_nodes_that_missed_the_end_of_a_move_follow_a_restore_from_its_target(th
     bucket.objects[complete.replace("new/", "cluster/").replace("/complete", "/moved")] = bucket.objects[complete]
 
     assert "has moved" in cluster.refused_restore(d, "--address", "d")
-    assert cluster.restore(d, "--address", "d", prefix="new").stdout.count("now follows") == 2
+    bucket.inject("403", r".*[/=]cluster(/|%2F)", times=None)
     for key in bucket.keys("cluster/"):
         del bucket.objects[key]
+    assert cluster.restore(d, "--address", "d", prefix="new").stdout.count("now follows") == 2
+    assert not bucket.keys("cluster/")
+    bucket.heal()
     cluster.continue_on(d, branch)
     branch.sql("INSERT INTO t VALUES (1)")
     assert branch.child().sql("SELECT sum(x) FROM t") == 8

@@ -35,6 +35,12 @@ class MoveRecords {
   const std::string prefix_;
 };
 
+// A node that is still paused replaces this object in a complete target, because it renews its marker only in the
+// source.
+inline std::string move_heartbeat_key(const std::string& cluster_id, uint64_t node) {
+  return "markers/" + cluster_id + "-paused/" + std::to_string(node);
+}
+
 // Returns kExists if the store has the marker of another cluster.
 Status check_has_no_other_cluster(ObjectStore& store, const std::string& cluster_id);
 
