@@ -52,7 +52,7 @@ def test_a_directory_moves_to_an_encrypted_bucket_and_bad_targets_change_nothing
     assert "helium store move" in cluster.expect_error("config", "get")
     (cluster.repo / "config.json").unlink()
 
-    assert "and it is encrypted" in cluster.helium("store", "move", url, *access)
+    assert re.search("and it is encrypted.*The backup is complete", cluster.helium("store", "move", url, *access), re.S)
     assert pids == list(map(cluster.pid, DAEMONS))
     assert {each.name for each in cluster.repo.glob("object_store/[a-z]*")} <= {key.split("/")[1] for key in s3_server.keys()}
     assert not any(b"helium claim" in each.content for each in list(s3_server.objects.values()))
@@ -200,3 +200,26 @@ def test_the_status_shows_a_move_that_is_stuck(make_cluster, temp_dir):
     cluster.helium("start")
     cluster.helium("store", "move")
     assert json.loads(cluster.helium("status", "--json"))["store_move"] is None
+
+
+@pytest.mark.long
+def test_a_move_reports_a_backup_that_cannot_be_restored(make_cluster, temp_dir):
+    cluster = make_cluster()
+    cluster.helium("tenant", "detach")  # No disk can repair the store now.
+    next(each for each in cluster.repo.glob("object_store/tenants/**/layers/**/*") if each.is_file()).unlink()
+    moved = cluster.run("store", "move", str(temp_dir / "new"), check=False)
+    assert moved.returncode == 1 and "damaged: tenants/" in moved.stdout and "Do not delete" in moved.stderr
+    cluster.destroy()
+
+
+@pytest.mark.long
+def test_a_move_does_not_switch_to_a_store_that_has_lost_a_key(make_cluster, temp_dir):
+    cluster, target = make_cluster(), temp_dir / "new"
+    crash_at(cluster, "before store paused", str(target), "--store-encryption", "on")
+    [tenant] = (target / "tenants").iterdir()
+    shutil.rmtree(target / "keys" / tenant.name)
+    cluster.helium("start")
+    wait_until(lambda: "cannot be read" in cluster.helium("store", "move", "--no-wait"), 60, "the error", 0.3)
+    cluster.helium("store", "move", "--cancel")
+    shutil.rmtree(target)
+    assert "The backup is complete" in cluster.helium("store", "move", str(target), "--store-encryption", "on")

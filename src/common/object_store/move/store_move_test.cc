@@ -191,6 +191,7 @@ class MoveModel {
       const bool have_all = model.nodes_[0].revision >= revision && model.nodes_[1].revision >= revision;
       return have_all || model.bug_ == MoveBug::kSleepingNodeIsSkipped ? Status() : fail(ErrorCode::kTimeout, "silent");
     }
+    Status check_target_keys() override { return {}; }
     Status check_owns_source() override {
       const bool is_fenced = model.is_source_restored_ && model.bug_ != MoveBug::kRestoreIsIgnored;
       // A restore may take the source over just after the check.

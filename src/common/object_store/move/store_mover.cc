@@ -50,9 +50,14 @@ Status run_store_move(StoreMove move, StoreMoveHost& host, ObjectStore& source, 
     HELIUM_TRY(host.confirm_daemons());
     const auto now = std::chrono::steady_clock::now;
     auto pass_began = now();
+    bool must_check_keys = options.encrypting_target != nullptr;
     for (int passes = 1;; ++passes, pass_began = now()) {
       HELIUM_ASSIGN(const CopyPass pass, copier.run_pass(false, is_current));
-      if (passes > 1 && pass.transfer_time < kShortPassTime) break;
+      if (passes == 1 || pass.transfer_time >= kShortPassTime) continue;
+      // The source has no keys that a pass could compare. After a long check, the copier must catch up again.
+      const auto check_began = now();
+      if (std::exchange(must_check_keys, false)) HELIUM_TRY(host.check_target_keys());
+      if (now() - check_began < kShortPassTime) break;
     }
     HELIUM_TRY(host.confirm_daemons());  // A pause would be useless if one is down.
     const auto may_stay_paused = [&, deadline = now() + kPauseAllowance + 3 * (now() - pass_began)] {

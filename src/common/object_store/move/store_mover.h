@@ -19,6 +19,8 @@ class StoreMoveHost {
   virtual Status replace(const StoreMove& move, const std::optional<StoreMove>& next) = 0;
   // Succeeds once every storage daemon follows the stored configuration.
   virtual Status confirm_daemons() = 0;
+  // Succeeds if the keys in the target decrypt all its objects. Only a move that encrypts calls it.
+  virtual Status check_target_keys() = 0;
   // Checks the cluster's marker in the source. Returns kFenced if a restore has taken that store over.
   virtual Status check_owns_source() = 0;
 };

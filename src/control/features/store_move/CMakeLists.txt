@@ -1,1 +1,1 @@
-add_component(store_move UNOPTIMIZED PRECOMPILED control DEPS core backup nodes encryption)
+add_component(store_move UNOPTIMIZED PRECOMPILED control DEPS core backup nodes encryption verification)

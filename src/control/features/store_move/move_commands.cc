@@ -16,6 +16,7 @@
 #include "control/features/encryption/key_access.h"
 #include "control/features/store_move/move_rules.h"
 #include "control/features/store_move/move_runner.h"
+#include "control/features/verification/scrub.h"
 #include "control/store/etcd/replica.h"
 
 namespace helium::store_move {
@@ -172,8 +173,13 @@ Status follow_move(state::Cluster& cluster, bool waits) {
     print_progress("warning: {}", uploaded.error().message);
   print_line("The object store is {}, and it is {}encrypted.", cluster.object_store()->text,
              cluster.config.store_encrypted ? "" : "not ");
-  if (move)
-    print_line("The cluster no longer uses {}. Run 'helium cluster scrub', and then delete that store.", source);
+  if (!move) return {};
+  print_progress("Checking the backup in the new store ...");
+  if (const Status checked = verification::scrub_now(cluster, {}); !checked)
+    return fail(checked.error().code,
+                "the cluster has moved, but its backup is not verified: " + checked.error().message,
+                fmt::format("Do not delete {} until 'helium cluster scrub' succeeds.", source));
+  print_line("The backup is complete. The cluster no longer uses {}, so you can delete it.", source);
   return {};
 }
 

@@ -11,7 +11,8 @@ namespace helium::store_move {
 Status begin_move(state::Cluster& cluster, StoreMove move);
 // Switches to the target without a copy. Returns kInvalid if the current store responds.
 Status replace_lost_store(state::Cluster& cluster, StoreMove move);
-// Prints the progress once, or until the move ends. Returns kCanceled if the move or the command is canceled.
+// Prints the progress once, or until the move ends, and then scrubs the new store. Returns kCanceled if the move or the
+// command is canceled.
 Status follow_move(state::Cluster& cluster, bool waits);
 // Returns kInvalid if there is no move.
 Status cancel_move(state::Cluster& cluster);

@@ -71,6 +71,26 @@ class LeaderMoveHost final : public StoreMoveHost {
 
   Status confirm_daemons() override { return confirm_storage_daemons(cluster_.config); }
 
+  // The store is opened again, because the copier has the keys in its memory.
+  Status check_target_keys() override {
+    set_progress("testing the encryption keys");
+    const StoreMove move = cluster_.config.store_move.value();
+    HELIUM_ASSIGN(const auto target,
+                  open_untested_store({move.target.text, move.target.s3, cluster_.store_key_file()}));
+    for (const std::string& prefix : copied_prefixes()) {
+      HELIUM_TRY(check_is_current(move));
+      HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, target->list(prefix));
+      HELIUM_TRY(for_each_concurrently(objects.size(), 16, [&](size_t index) -> Status {
+        Bytes first_byte(1);
+        const Status read = objects[index].size == 0 ? Status() : target->get_range(objects[index].key, 0, first_byte);
+        if (read) return {};
+        return fail(ErrorCode::kUnavailable, "the new store cannot be read: " + read.error().message,
+                    "If this lasts, cancel the move, empty the new store, and begin again.");
+      }));
+    }
+    return {};
+  }
+
   // The mover calls this before it writes a final record, so a cancellation is excluded from here on.
   Status check_owns_source() override {
     if (!final_records_lock_) {
