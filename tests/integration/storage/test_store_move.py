@@ -223,3 +223,18 @@ def test_a_move_does_not_switch_to_a_store_that_has_lost_a_key(make_cluster, tem
     cluster.helium("store", "move", "--cancel")
     shutil.rmtree(target)
     assert "The backup is complete" in cluster.helium("store", "move", str(target), "--store-encryption", "on")
+
+
+@pytest.mark.long
+def test_a_crash_during_the_pause_needs_no_operator(make_cluster, temp_dir):
+    cluster = make_cluster()
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    with S3Server() as target:
+        target.inject("stall", "PUT .*/complete", times=None)
+        cluster.helium("store", "move", *s3_options(target, temp_dir)[1:], "--no-wait")
+        wait_until(lambda: target.injected, 120, "the last phase of the move")
+        cluster.crash("control")
+        target.heal()
+        wait_until(lambda: "store_move" not in config(cluster), 120, "the end of the move")
+        cluster.branch("later")
+        cluster.destroy()
