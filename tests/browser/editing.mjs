@@ -195,7 +195,7 @@ await runSteps(browser, {
     const edit = (version, sql) => api('PATCH', `${path}/${id}`, { saved_query: { version, sql } });
     const replace = user.role('checkbox', 'Replace this version with mine');
     await user.click('Saved');
-    await edit(1, `SELECT 2 /*\u202b*/${' '.repeat(500)}; DROP TABLE t`);
+    await edit(1, `SELECT 2 /*\u2060*/${' '.repeat(500)}; DROP TABLE t`);
     await page.locator('.library').getByText('answer').click();
     await user.see(/Last saved by .* 2 statements in 1 line/);
     await page.locator('.cm-specialChar').waitFor();

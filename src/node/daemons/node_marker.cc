@@ -47,7 +47,6 @@ Result<std::shared_ptr<Marker>> open_marker(const state::ClusterDir& cluster) {
 Result<std::shared_ptr<ObjectStore>> open_finished_move_target(const state::ClusterDir& cluster) {
   const std::optional<StoreMove>& move = cluster.config.store_move;
   if (!move || move->phase == StoreMovePhase::kCopying) return nullptr;
-  // The test of the store must not create an encryption key in an unfinished target.
   HELIUM_ASSIGN(const auto plain, open_responding_store(move->target));
   HELIUM_ASSIGN(const bool is_complete, MoveRecords(*plain, cluster.config.cluster_id).has(MoveRecords::kComplete));
   if (!is_complete) return nullptr;

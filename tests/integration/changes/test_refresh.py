@@ -11,9 +11,10 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import pid_alive, wait_until
+from harness.console import operator_console
 from harness.control_plane import ControlPlaneCluster
 from masking_support import Copy, find_markers, rule, store_rules
-from request_support import run
+from request_support import open_merge, run
 
 pytestmark = pytest.mark.own_cluster
 
@@ -178,3 +179,28 @@ def test_the_branch_serves_during_a_refresh_and_after_a_crash(make_cluster_of):
         copy.wait(status)
         assert masked.sql(COUNT) == count
     wait_until(lambda: len(generations(copy)) == 2, 60, "the purge of the discarded copy", 0.3)
+
+
+@pytest.mark.long
+def test_required_single_sign_on_ends_the_schedule_and_the_approval_of_a_password_account(api):
+    origin, admin = make_origin(api), operator_console(api.cluster).invite("password@example.com", "admin")
+    copy = Copy(origin, name="masked", refresh={})
+    masked = copy.branch()
+    admin("PATCH", f"{masked.path}/refresh", {"schedule": [{"frequency": "yearly"}]})
+    dev = origin.child()
+    dev.sql("CREATE TABLE added ()")
+    api("PATCH", origin.path, {"branch": {"protected": True}})
+    request = open_merge(dev, origin, admin).expect("ready").post("approve")
+    assert request["approval"]["approved"]
+
+    settings = json.dumps({"issuer": "https://provider.invalid"})  # Nobody signs in there.
+    api.cluster.helium("sso", "disable")
+    api.cluster.state_sql("UPDATE documents SET body = ? WHERE kind = 'sso'", settings)
+    api.cluster.helium("sso", "require")
+    try:
+        assert not api("GET", request.path)["merge_request"]["approval"]["approved"]
+        make_due(masked)
+        wait_until(lambda: copy.get()["status"] == "failed", 120, "the refusal", 0.5)
+        assert "lost access" in copy.error()
+    finally:
+        api.cluster.helium("sso", "disable")

@@ -150,3 +150,19 @@ def test_the_example_projects_leave_nothing_behind(api, shop, runners):
     assert main.timelines() == timelines
     assert [each["id"] for each in api("GET", main.project + "/endpoints")["endpoints"]] == [main.endpoint_id]
     assert main.sql("SELECT abalance FROM pgbench_accounts WHERE aid = 1") == 0
+
+
+@pytest.mark.parametrize("program", [
+    [sys.executable, "-B", "-c", f"""import runpy
+with runpy.run_path('{ROOT}/clients/pytest/pytest_helium/api.py')['Helium']().branch() as branch: print(branch.id, flush=True); input()"""],
+    ["node", "--input-type=module", "-e", f"""import {{ createBranch }} from '{ROOT}/clients/vitest/branch.mjs';
+const branch = await createBranch(); console.log(branch.id); process.stdin.once('data', branch.delete);"""]], ids=["pytest", "vitest"])
+def test_a_branch_that_someone_keeps_stays_with_a_warning(api, shop, program):
+    project_key = api.cluster.key("project", "--project", shop.main.project_id)
+    for key, warning in (project_key, "so the branch stays"), (shop.key, "DELETE"):
+        with subprocess.Popen(program, env=shop.env | {"HELIUM_API_KEY": key.key}, text=True,
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            branch = process.stdout.readline().strip()
+            api("PATCH", f"{shop.main.project}/branches/{branch}", {"branch": {"expires_at": None}})
+            assert warning in process.communicate("\n", 60)[1] and process.returncode == 0
+        assert branch in shop.branches()

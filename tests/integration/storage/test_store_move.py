@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import subprocess
+import time
 
 import pytest
 
@@ -238,3 +239,25 @@ def test_a_crash_during_the_pause_needs_no_operator(make_cluster, temp_dir):
         wait_until(lambda: "store_move" not in config(cluster), 120, "the end of the move")
         cluster.branch("later")
         cluster.destroy()
+
+
+@pytest.mark.long
+def test_a_slow_target_ends_the_pause_and_a_rotated_key_refuses_the_partial_copy(s3_server, make_cluster, temp_dir, monkeypatch):
+    cluster, target = make_cluster(), s3_options(s3_server, temp_dir)[1:]
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    delays = [45]
+
+    def delay_once_in_pause(request):
+        if delays and config(cluster).get("store_move", {}).get("phase") == "paused":
+            time.sleep(delays.pop())  # The server holds its lock, so all requests wait.
+
+    monkeypatch.setattr(s3_server, "fault_for", delay_once_in_pause)
+    cluster.helium("store", "move", *target, "--no-wait")
+    wait_until(lambda: "took too long" in cluster.helium("store", "move", "--no-wait"), 120, "the timeout", 2)
+    wait_until(lambda: config(cluster)["store_move"]["phase"] == "copying", 20, "the end of the pause")
+    cluster.helium("store", "move", "--cancel")
+
+    cluster.helium("cluster", "rotate-key")
+    (temp_dir / "new.key").write_text(cluster.helium("cluster", "key", "--new"))
+    cluster.helium("cluster", "rotate-key", "--finish", str(temp_dir / "new.key"))
+    assert "decrypt" in cluster.expect_error("store", "move", *target) and "store_move" not in config(cluster)

@@ -90,9 +90,7 @@ export function InvitationScreen() {
               description="If you use single sign-on, sign in first and then open this link again."
             />
           )}
-          {!isSignedIn && !hasAccount && (
-            <NewPasswordInput label="Choose a password" />
-          )}
+          {!isSignedIn && !hasAccount && <NewPasswordInput label="Choose a password" />}
         </Form>
       )}
     </SignInFrame>

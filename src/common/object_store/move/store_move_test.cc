@@ -7,6 +7,7 @@
 #include <gtest/gtest.h>
 
 #include <deque>
+#include <fstream>
 #include <random>
 #include <thread>
 
@@ -378,6 +379,33 @@ TEST(StoreMove, AFormerSourceCannotBeTakenOver) {
   const auto store = std::make_shared<MemoryStore>();
   ASSERT_TRUE(MoveRecords(*store, "ours").put(MoveRecords::kMoved, "target"));
   EXPECT_EQ(Marker(store, {.cluster = {"ours", "/missing"}}).take_over().error().code, ErrorCode::kFenced);
+}
+
+class MovingNodeTest : public ::testing::Test {
+ protected:
+  void SetUp() override { std::filesystem::create_directory(dir); }
+  void TearDown() override { std::filesystem::remove_all(dir); }
+  const std::filesystem::path dir = fmt::format("{}/moving-node-{}", ::testing::TempDir(), random_u64());
+};
+
+TEST_F(MovingNodeTest, APauseOutlastsTheLossOfTheConfiguration) {
+  std::ofstream(dir / kNodeConfigFile) << R"({"object_store": "/source", "store_move": {"phase": "paused"}})";
+  EXPECT_TRUE(read_store_config(dir).value().is_paused());
+  std::ofstream(dir / kNodeConfigFile) << "{";
+  EXPECT_TRUE(read_store_config(dir).value().is_paused());
+  std::filesystem::remove(dir / kNodeConfigFile);
+  EXPECT_TRUE(read_store_config(dir).value().is_paused());
+}
+
+TEST_F(MovingNodeTest, ARunningDaemonCannotReturnToTheSource) {
+  const auto source = std::make_shared<MemoryStore>();
+  Marker at_source(source, {.cluster = {"ours", dir}}),
+      at_target(std::make_shared<MemoryStore>(), {.cluster = {"ours", dir}});
+  ASSERT_TRUE(at_source.renew());
+  for (int count = 0; count < 8; ++count) ASSERT_TRUE(at_target.renew());  // This removes the oldest local records.
+  EXPECT_TRUE(at_source.check());
+  ASSERT_TRUE(MoveRecords(*source, "ours").put(MoveRecords::kMoved, "target"));
+  EXPECT_FALSE(at_source.check());
 }
 
 TEST_F(StoreCopierTest, APauseStopsNeitherReadsOfContentNorMarkers) {
