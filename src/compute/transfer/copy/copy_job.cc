@@ -144,6 +144,7 @@ class CopyJob {
       for (std::string& problem : plan_masking(databases_.back(), rules, job_.value("keeps_unlisted", false)))
         problems_.push_back(std::move(problem));
     }
+    for (std::string& problem : plan_join_groups(databases_)) problems_.push_back(std::move(problem));
     return {};
   }
 

@@ -11,6 +11,18 @@
 namespace helium::transfer {
 namespace {
 
+// The key name of a join group is this prefix and the group's name. Other key names begin with a quotation mark.
+constexpr std::string_view kGroupKeyPrefix = "group ";
+
+// Returns a format whose pseudonyms suit the columns of both formats.
+HashFormat common_format(const HashFormat& a, const HashFormat& b) {
+  const size_t shorter = std::min(a.max_length, b.max_length);
+  return {.max_length = shorter != 0 ? shorter : std::max(a.max_length, b.max_length),
+          .is_unique = a.is_unique || b.is_unique,
+          .ignores_case = a.ignores_case || b.ignores_case,
+          .ignores_padding = a.ignores_padding || b.ignores_padding};
+}
+
 template <typename Table>
 auto* column_named(Table& table, const std::string& name) {
   const auto found = std::ranges::find(table.columns, name, &SourceColumn::name);
@@ -212,12 +224,8 @@ class MaskingPlanner {
     });
     std::map<const SourceColumn*, HashFormat> formats;
     for_each_column([&](const SourceTable&, SourceColumn& column) {
-      HashFormat &a = formats[sets.find(&column)], &b = column.format;
-      const size_t shorter = std::min(a.max_length, b.max_length);
-      a = {.max_length = shorter != 0 ? shorter : std::max(a.max_length, b.max_length),
-           .is_unique = a.is_unique || b.is_unique,
-           .ignores_case = a.ignores_case || b.ignores_case,
-           .ignores_padding = a.ignores_padding || b.ignores_padding};
+      HashFormat& format = formats[sets.find(&column)];
+      format = common_format(format, column.format);
     });
     for_each_column([&](const SourceTable&, SourceColumn& column) { column.format = formats[sets.find(&column)]; });
   }
@@ -231,25 +239,19 @@ class MaskingPlanner {
         sets.join(each.from, each.to);
     }
     std::map<const SourceColumn*, std::string> group_of_set, name_of_set;
-    std::map<std::string, MaskKind> kind_of_group;
     for_each_stored_column([&](const SourceTable& table, SourceColumn& column) {
       name_of_set.emplace(sets.find(&column), quote_identifier(database_.name) + "." + quote_identifier(table.schema) +
                                                   "." + quote_identifier(table.name) + "." +
                                                   quote_identifier(column.name));
       if (column.join_group.empty()) return;
       const std::string& group = group_of_set.emplace(sets.find(&column), column.join_group).first->second;
-      const MaskKind kind = kind_of_group.emplace(column.join_group, column.mask->kind).first->second;
       if (group != column.join_group) {
         problems_.push_back(fmt::format("{} has the join group '{}', but a foreign key or a parent table connects it "
                                         "to the join group '{}'",
                                         database_.label(table, column), column.join_group, group));
-      } else if (kind != column.mask->kind) {
-        problems_.push_back(fmt::format("{} has the rule '{}', but another column of the join group '{}' has '{}'",
-                                        database_.label(table, column), name_of(column.mask->kind), group,
-                                        name_of(kind)));
       }
     });
-    for (const auto& [set, group] : group_of_set) name_of_set[set] = "group " + group;
+    for (const auto& [set, group] : group_of_set) name_of_set[set] = std::string(kGroupKeyPrefix) + group;
     for_each_column(
         [&](const SourceTable&, SourceColumn& column) { column.key_name = name_of_set[sets.find(&column)]; });
   }
@@ -314,6 +316,40 @@ void append_escaped(std::string_view text, std::string& out) {
 std::vector<std::string> plan_masking(SourceDatabase& database, const std::vector<MaskingRule>& rules,
                                       bool keeps_unlisted) {
   return MaskingPlanner(database).run(rules, keeps_unlisted);
+}
+
+std::vector<std::string> plan_join_groups(std::span<SourceDatabase> databases) {
+  std::map<std::string, std::vector<std::pair<std::string, SourceColumn*>>> groups;
+  for (SourceDatabase& database : databases) {
+    for (SourceTable& table : database.tables) {
+      for (SourceColumn& column : table.columns) {
+        if (column.key_name.starts_with(kGroupKeyPrefix))
+          groups[column.key_name.substr(kGroupKeyPrefix.size())].emplace_back(database.label(table, column), &column);
+      }
+    }
+  }
+  std::vector<std::string> problems;
+  for (const auto& [group, members] : groups) {
+    HashFormat format;
+    for (const auto& [label, column] : members) format = common_format(format, column->format);
+    const auto& [first_label, first] = members.front();
+    for (const auto& [label, column] : members) {
+      const MaskKind kind = column->mask->kind;
+      if (!why_unfit(kind, *column).empty()) continue;  // plan_masking() has reported that.
+      column->format = format;
+      std::string reason = why_unfit(kind, *column);
+      if (kind != first->mask->kind) {
+        reason = fmt::format("it has the rule '{}' and {} has '{}'", name_of(kind), first_label,
+                             name_of(first->mask->kind));
+      } else if (kind == MaskKind::kNumber && column->type != first->type) {
+        reason = fmt::format("the rule 'number' gives different results for its type {} and for the type {} of {}",
+                             column->type_name, first->type_name, first_label);
+      }
+      if (!reason.empty())
+        problems.push_back(fmt::format("{} cannot be in the join group '{}', because {}", label, group, reason));
+    }
+  }
+  return problems;
 }
 
 std::string why_unfit(MaskKind kind, const SourceColumn& column) {

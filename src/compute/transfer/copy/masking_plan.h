@@ -4,6 +4,7 @@
 #pragma once
 
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -103,6 +104,10 @@ struct SourceDatabase {
 // rule is kept. Otherwise it gets `needs_rule`. Returns the other problems that must stop a run, one sentence each.
 std::vector<std::string> plan_masking(SourceDatabase& database, const std::vector<MaskingRule>& rules,
                                       bool keeps_unlisted);
+
+// Gives the columns of each join group one format in all databases, which must have passed through plan_masking().
+// Returns a problem for each column whose pseudonyms would not join with those of its group.
+std::vector<std::string> plan_join_groups(std::span<SourceDatabase> databases);
 
 // Returns why the kind cannot be used for the column, or an empty string if it can.
 std::string why_unfit(MaskKind kind, const SourceColumn& column);

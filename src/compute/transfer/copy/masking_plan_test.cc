@@ -131,14 +131,46 @@ TEST(MaskingPlan, AJoinGroupHasOneKindAndOneName) {
   database.tables.push_back(lone_table("d"));
   const auto count_problems = [&](const char* table, MaskKind kind, const char* group) {
     SourceDatabase planned = database;
-    return plan_masking(planned,
-                        {{"db", "s", "a", "key", {MaskKind::kUuid}, "g"}, {"db", "s", table, "key", {kind}, group}},
-                        true)
-        .size();
+    const std::vector<std::string> problems = plan_masking(
+        planned, {{"db", "s", "a", "key", {MaskKind::kUuid}, "g"}, {"db", "s", table, "key", {kind}, group}}, true);
+    return problems.size() + plan_join_groups({&planned, 1}).size();
   };
   EXPECT_EQ(count_problems("c", MaskKind::kUuid, "g"), 0u);
   EXPECT_EQ(count_problems("c", MaskKind::kUuid, "h"), 1u);
   EXPECT_EQ(count_problems("d", MaskKind::kName, "g"), 1u);
+}
+
+TEST(MaskingPlan, AJoinGroupJoinsOrIsRefused) {
+  using enum MaskKind;
+  struct Member {
+    MaskKind kind;
+    HashFormat format{};
+    ValueType type = ValueType::kText;
+  };
+  for (const char* second : {"db", "other"}) {
+    SCOPED_TRACE(second);
+    const auto outcome = [&](const Member& a, const Member& b, const char* value = "Ann") -> std::string {
+      std::vector<SourceDatabase> databases{{"db"}};
+      if (databases[0].name != second) databases.push_back({second});
+      databases.front().tables.push_back({"s", "a", {{.name = "key", .type = a.type, .format = a.format}}});
+      databases.back().tables.push_back({"s", "b", {{.name = "key", .type = b.type, .format = b.format}}});
+      const std::vector<MaskingRule> rules{{"db", "s", "a", "key", {a.kind}, "g"},
+                                           {second, "s", "b", "key", {b.kind}, "g"}};
+      for (SourceDatabase& database : databases)
+        if (!plan_masking(database, rules, false).empty()) return "refused";
+      if (!plan_join_groups(databases).empty()) return "refused";
+      const std::string masked = masked_key(databases.front().tables.front(), value);
+      return masked == masked_key(databases.back().tables.back(), value) ? "joins" : "differs";
+    };
+    EXPECT_EQ(outcome({kEmail}, {kEmail, {.max_length = 20}}), "joins");
+    EXPECT_EQ(outcome({kName, {.is_unique = true}}, {kName}), "joins");
+    EXPECT_EQ(outcome({kEmail}, {kEmail, {.ignores_case = true}}), "joins");
+    EXPECT_EQ(outcome({kEmail}, {kEmail, {.ignores_padding = true}}, "Ann  "), "joins");
+    EXPECT_EQ(outcome({kUuid}, {kUuid, {}, ValueType::kUuid}), "joins");
+    EXPECT_EQ(outcome({kEmail}, {kName}), "refused");
+    EXPECT_EQ(outcome({kNumber}, {kNumber, {}, ValueType::kNumber}, "12345"), "refused");
+    EXPECT_EQ(outcome({kEmail, {.is_unique = true}}, {kEmail, {.max_length = 20}}), "refused");
+  }
 }
 
 TEST(MaskingPlan, TheBoundsOfListPartitionsMustNotShowMaskedValues) {
