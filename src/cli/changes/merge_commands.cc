@@ -374,6 +374,7 @@ void add_undo_commands(CommandLine& line) {
   add_branch_option(command);
   add_new_request_options(command, /*is_undo=*/true);
   add_sql_option(command);
+  command->remove_option(command->get_option("--migration"));  // A migration cannot be limited to some tables.
 
   command =
       add_project_command(line, group, "transaction", "Revert one transaction.", [](const ProjectClient& project) {

@@ -63,7 +63,21 @@ void end_as_merged(MergeRequest& request, state::UnixMillis now) {
   end_run(request, kMerged);
 }
 
+// A request for some tables cannot have a migration, so a hint that recommends one must name a command that can.
+void adapt_migration_hints(const MergeRequest& request, json& result) {
+  if (request.tables.empty() || !result.contains("problems")) return;
+  constexpr std::string_view kOption = "--migration FILE";
+  const char* const usable = request.kind == RequestKind::kRestoreTable ? "'helium undo transaction --migration FILE'"
+                                                                        : "--migration FILE and without --table";
+  for (json& problem : result["problems"]) {
+    std::string hint = problem.value("hint", "");
+    if (const size_t at = hint.find(kOption); at != hint.npos)
+      problem["hint"] = hint.replace(at, kOption.size(), usable);
+  }
+}
+
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
+  adapt_migration_hints(request, result);
   if (result.value("outcome", "") == "merged") {
     request.identities = result.value("identities", Identities());
     request.base_identities = result.value("base_identities", Identities());

@@ -56,6 +56,21 @@ TEST_F(MergeRequests, AProtectedTargetNeedsAnApprovalOfTheCurrentRevision) {
   EXPECT_TRUE(request_merge(request_, 1, true, "member"));
 }
 
+TEST_F(MergeRequests, AHintNamesACommandThatAcceptsAMigration) {
+  const auto hint_for = [](RequestKind kind, bool has_table) {
+    MergeRequest request;
+    request.kind = kind;
+    if (has_table) request.tables = {"t"};
+    json result = result_with("blocked");
+    result["problems"][0]["hint"] = "Pass it with --migration FILE.";
+    EXPECT_TRUE(record_rehearsal(request, request.run, result, "job"));
+    return request.result["problems"][0].value("hint", "");
+  };
+  EXPECT_EQ(hint_for(RequestKind::kMerge, false), "Pass it with --migration FILE.");
+  EXPECT_EQ(hint_for(RequestKind::kMerge, true), "Pass it with --migration FILE and without --table.");
+  EXPECT_EQ(hint_for(RequestKind::kRestoreTable, true), "Pass it with 'helium undo transaction --migration FILE'.");
+}
+
 TEST_F(MergeRequests, AnUpdateThatChangesNothingKeepsTheApproval) {
   prepare(16, "CREATE TABLE t ()");
   approve_now();
