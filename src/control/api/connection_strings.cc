@@ -68,4 +68,22 @@ std::string format_jdbc_url(const state::ProxyConfig& proxy, const ClientLogin& 
                      login.password.empty() ? "" : "&password=", percent_encode(login.password));
 }
 
+std::string format_data_api_url(const state::ProxyConfig& proxy, const std::string& endpoint_id,
+                                const std::string& database) {
+  const std::string path = percent_encode(database) + "/rest/v1";
+  const auto https_origin = [](const HostPort& server) {
+    return "https://" + (server.port == 443 ? server.host : to_string(server));
+  };
+  std::optional<HostPort> address = client_address(proxy);
+  if (!address) {
+    const uint16_t port = proxy.https_port != 0 ? proxy.https_port : proxy.listen.port;
+    return fmt::format("{}/{}", https_origin({endpoint_id + "." + proxy.domain, port}), path);
+  }
+  // A public address on loopback is a container's published port, where the proxy accepts HTTP only with TLS.
+  if (needs_tls(*address) || !proxy.public_address.empty())
+    return fmt::format("{}/{}/{}", https_origin(*address), endpoint_id, path);
+  if (address->host == "127.0.0.1") address->host = "localhost";
+  return fmt::format("http://{}/{}/{}", to_string(*address), endpoint_id, path);
+}
+
 }  // namespace helium::api

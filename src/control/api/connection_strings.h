@@ -40,4 +40,8 @@ std::string format_connection_uri(const state::ProxyConfig& proxy, const ClientL
 // JDBC has its own scheme, and takes the role and the password as parameters.
 std::string format_jdbc_url(const state::ProxyConfig& proxy, const ClientLogin& login);
 
+// Returns the URL of a database's Data API. If it has client_address() as its host, its path names the endpoint.
+std::string format_data_api_url(const state::ProxyConfig& proxy, const std::string& endpoint_id,
+                                const std::string& database);
+
 }  // namespace helium::api

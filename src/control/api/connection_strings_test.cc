@@ -28,6 +28,21 @@ TEST(ConnectionStrings, OnlyALoopbackAddressGoesWithoutTls) {
   EXPECT_EQ(location_for(proxy), "127.0.0.1:15432/db?options=endpoint%3Dep-a");
 }
 
+TEST(ConnectionStrings, TheDataApiHasTheSameAddress) {
+  state::ProxyConfig proxy;
+  const auto url = [&] { return format_data_api_url(proxy, "ep-a", "db"); };
+  EXPECT_EQ(url(), "http://localhost:4432/ep-a/db/rest/v1");
+  proxy.listen.host = "10.0.0.7";
+  EXPECT_EQ(url(), "https://10.0.0.7:4432/ep-a/db/rest/v1");
+  proxy.domain = "notlocalhost";
+  proxy.https_port = 443;
+  EXPECT_EQ(url(), "https://ep-a.notlocalhost/db/rest/v1");
+  proxy.public_address = "db.example";
+  EXPECT_EQ(url(), "https://db.example:4432/ep-a/db/rest/v1");
+  proxy.public_address = "127.0.0.1:15432";
+  EXPECT_EQ(url(), "https://127.0.0.1:15432/ep-a/db/rest/v1");
+}
+
 TEST(ConnectionStrings, NamesAndPasswordsAreEncoded) {
   const ClientLogin login{"ep-a", "a b", "p&@+", "d/b"};
   EXPECT_EQ(format_connection_uri({}, login),

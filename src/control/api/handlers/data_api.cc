@@ -1,8 +1,8 @@
 // Handlers that switch the Data API of a database on and off (docs/guides/data-api.md). The proxy serves its requests.
 #include <regex>
 
-#include "common/base/text/percent_encoding.h"
 #include "control/api/call.h"
+#include "control/api/connection_strings.h"
 #include "control/api/handlers/jwks.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
@@ -116,12 +116,7 @@ void submit_data_api(Call& call, bool is_creation) {
 }
 
 std::string data_api_url(Call& call) {
-  const state::ProxyConfig& proxy = call.cluster.config.proxy;
-  const std::string id = call.primary_of(call.branch()).id(), path = percent_encode(call.path["database"]) + "/rest/v1";
-  // Node.js does not resolve subdomains of localhost, so the path names the endpoint.
-  if (proxy.domain.ends_with("localhost")) return fmt::format("http://localhost:{}/{}/{}", proxy.listen.port, id, path);
-  const uint16_t port = proxy.https_port != 0 ? proxy.https_port : proxy.listen.port;
-  return fmt::format("https://{}.{}{}/{}", id, proxy.domain, port == 443 ? "" : fmt::format(":{}", port), path);
+  return format_data_api_url(call.cluster.config.proxy, call.primary_of(call.branch()).id(), call.path["database"]);
 }
 
 json data_api_view(Call& call) {

@@ -220,5 +220,13 @@ TEST(Sso, TheHighestRoleOfAnyGroupCounts) {
             (RolesByOrganization{{"a", Role::kViewer}, {"b", Role::kAdmin}}));
 }
 
+TEST(ConsoleUrl, HasThePortThatAContainerPublishes) {
+  state::ClusterConfig config;
+  config.proxy.public_address = "127.0.0.1:15432";
+  EXPECT_EQ(console_url(config), "http://localhost:15432");
+  config.proxy.public_address = "db.example:15432";
+  EXPECT_EQ(console_url(config), "http://localhost:4432");
+}
+
 }  // namespace
 }  // namespace helium::people

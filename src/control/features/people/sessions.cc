@@ -76,7 +76,12 @@ Result<User> redeem_sign_in_link(const state::Cluster& cluster, const std::strin
 
 std::string console_url(const state::ClusterConfig& config) {
   const state::ProxyConfig& proxy = config.proxy;
-  if (proxy.domain.ends_with("localhost")) return fmt::format("http://localhost:{}", proxy.listen.port);
+  if (proxy.domain == "localhost" || proxy.domain.ends_with(".localhost")) {
+    // The proxy serves the console at a public address only if that is on loopback, as a container's port can be.
+    const Result<HostPort> published = parse_host_port(proxy.public_address);
+    const bool is_local = published && (published->host == "127.0.0.1" || published->host == "localhost");
+    return fmt::format("http://localhost:{}", is_local ? published->port : proxy.listen.port);
+  }
   // Browsers omit port 443 from the origin, and the redirect URI of single sign-on must equal that exactly.
   const uint16_t port = proxy.https_port != 0 ? proxy.https_port : proxy.listen.port;
   return fmt::format("https://console.{}{}", proxy.domain, port == 443 ? "" : fmt::format(":{}", port));
