@@ -139,7 +139,7 @@ Result<json> verify_signature(const std::string& token, const json& jwks) {
       if (is_candidate && is_signed_by(token, key, *algorithm)) return claims;
     }
   }
-  return fail(ErrorCode::kInvalid, "the token's signature matches none of the provider's keys");
+  return fail(ErrorCode::kNotFound, "the token's signature matches none of the provider's keys");
 }
 
 }  // namespace helium::jwt

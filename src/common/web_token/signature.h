@@ -11,7 +11,8 @@ namespace helium::jwt {
 
 // Returns the token's claims as a JSON object, without checking any of them. `jwks` is a JWK Set: {"keys": […]}.
 // The accepted algorithms are RS256, RS384 and RS512 with 2048 to 8192 bits, ES256, ES384, and EdDSA with Ed25519.
-// Errors: kInvalid. The message never quotes the token.
+// Errors: kInvalid if no key could make the token acceptable, and kNotFound if none of these keys has signed it.
+// The message never quotes the token.
 Result<nlohmann::json> verify_signature(const std::string& token, const nlohmann::json& jwks);
 
 }  // namespace helium::jwt

@@ -55,6 +55,12 @@ TEST(JwtSignature, RejectsWeakKeysAndOtherAlgorithms) {
   for (const char* token : {kTokenOf1024BitKey, kConfusedToken, kUnsignedToken}) EXPECT_FALSE(verify(token)) << token;
 }
 
+TEST(JwtSignature, DistinguishesAnUnusableTokenFromAnUnknownKey) {
+  for (const char* token : {kConfusedToken, kUnsignedToken, "text"})
+    EXPECT_EQ(verify(token).error().code, ErrorCode::kInvalid) << token;
+  EXPECT_EQ(verify_signature(kEcToken, parse_json(R"({"keys":[]})")).error().code, ErrorCode::kNotFound);
+}
+
 TEST(JwtSignature, RejectsMalformedKeySets) {
   for (const char* keys : {"null", "[]", R"({"keys":3})", R"({"keys":[1,{"kty":"EC","crv":"P-256","kid":"ES256"}]})"})
     EXPECT_FALSE(verify_signature(kEcToken, parse_json(keys))) << keys;

@@ -32,7 +32,8 @@ Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const
   for (const wire::TokenIssuer& issuer : access.issuers) {
     if (issuer.keys.empty() || issuer.roles.empty()) continue;
     Result<nlohmann::json> claims = jwt::verify_signature(token, try_parse_json(issuer.keys));
-    if (!claims) continue;
+    if (!claims && claims.error().code == ErrorCode::kNotFound) continue;
+    if (!claims) return fail(std::move(claims).error());
     Result<std::string> role = choose_token_role(access, issuer, greeting.role, claim_at(*claims, role_claim));
     if (Status valid = check_token_claims(*claims, issuer, std::time(nullptr)); !valid)
       error = std::move(valid).error();

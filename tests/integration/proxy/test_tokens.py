@@ -95,6 +95,12 @@ def test_a_role_of_tokens_has_only_its_grants(branch, provider):
     as_admin(branch, "REVOKE helium_owner FROM early; ALTER ROLE early NOSUPERUSER NOCREATEROLE")
     api("POST", jwks, trust(provider, "early", "web_user"))
 
+    valid_token = provider.token
+    for token, error in ((encode({"alg": "HS256"}) + ".e30.AAAA", "algorithm must be"), ("text", "not a signed JWT")):
+        provider.token = token
+        assert error in token_sql(branch, provider, "early", "SELECT")
+    provider.token = valid_token
+
     assert "Create the role" in token_sql(branch, provider, "web_user", "SELECT")
     api("POST", branch.path + "/roles", {"role": {"name": "web_user"}})
     rest = urllib.parse.urlsplit(api("POST", data_api, {"settings": {"db_anon_role": "web_anon"}})["url"]).path
