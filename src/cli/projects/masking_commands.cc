@@ -246,7 +246,9 @@ Status refresh_branch_copy(const ProjectClient& project, const MaskingArguments&
 
 Status schedule_branch_copy(const ProjectClient& project, const MaskingArguments& arguments) {
   HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
-  HELIUM_ASSIGN(const json body, arguments.refresh.request());
+  HELIUM_ASSIGN(const std::string copy_path, find_copy_path(project, field_text(branch, "id")));
+  HELIUM_ASSIGN(json current, project.api.get(copy_path));
+  HELIUM_ASSIGN(const json body, arguments.refresh.request(current["copy"]["refresh"]["schedule"]));
   HELIUM_ASSIGN(const json response, project.api.change("PATCH", project.path_of(branch) + "/refresh", body));
   return print_result(response.at("copy"), fmt::format("Branch '{}' refreshes {}.", field_text(branch, "name"),
                                                        describe_refresh_schedule(response.at("copy").at("refresh"))));
@@ -292,7 +294,7 @@ void RefreshOptions::add_to(const Command& command, const std::string& frequency
           "How often the anonymized branch is copied again. With 'manual', only 'helium masking refresh' does that.",
           traits)
       .check(CLI::IsMember({"manual", "hourly", "daily", "weekly", "monthly"}))
-      .option("--hour", hour, "Hour of the refresh in UTC. Default: 0.")
+      .option("--hour", hour, "Hour of the refresh in UTC. Default: that of the existing schedule, or 0.")
       .needs(frequency_option)
       .nonempty(
           "--max-age", max_age,
@@ -300,9 +302,17 @@ void RefreshOptions::add_to(const Command& command, const std::string& frequency
       .needs(frequency_option);
 }
 
-Result<json> RefreshOptions::request() const {
+Result<json> RefreshOptions::request(const json& current) const {
   json fields{{"schedule", json::array()}};
-  if (frequency != "manual") fields["schedule"].push_back({{"frequency", frequency}, {"hour", hour}});
+  json& schedule = fields["schedule"];
+  for (json item : current) {
+    if (hour) item["hour"] = *hour;
+    if (item.at("frequency") == frequency) schedule.push_back(std::move(item));
+  }
+  if (schedule.empty() && frequency != "manual") {
+    const int current_hour = current.empty() ? 0 : current[0].value("hour", 0);
+    schedule.push_back({{"frequency", frequency}, {"hour", hour.value_or(current_hour)}});
+  }
   if (!max_age.empty()) {
     HELIUM_ASSIGN(fields["max_age_seconds"], parse_duration(max_age));
   }

@@ -69,11 +69,12 @@ bool complete_api_names(const CLI::App& command, const std::vector<std::string>&
 // When an anonymized branch refreshes, and how long its replaced generations may be used.
 struct RefreshOptions {
   std::string frequency, max_age;
-  int hour = 0;
+  std::optional<int> hour;
 
   // `frequency_option` names the option or argument for the frequency. The object must outlive the command.
   void add_to(const Command& command, const std::string& frequency_option, int traits = 0);
-  Result<json> request() const;  // Returns the API's fields.
+  // Returns the API's fields. The hour and the day come from the `current` schedule unless the options replace them.
+  Result<json> request(const json& current = json::array()) const;
 };
 
 // The options of `helium branch create` that make a schema-only or anonymized copy.

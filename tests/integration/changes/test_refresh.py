@@ -127,6 +127,11 @@ def test_a_schedule_flags_and_expires_generations_and_ends_with_its_author(api):
     child.sql("DELETE FROM orders")
     child.child(endpoint=False, name="grandchild")
     masked.child(endpoint=False, name="precious", protected=True)
+    api("PATCH", f"{masked.path}/refresh", {"schedule": [{"frequency": "weekly", "day": 5, "hour": 3}]})
+    for arguments, hour, day in ((["weekly"], 3, 5), (["weekly", "--hour", "4"], 4, 5), (["monthly"], 4, 1), (["monthly", "--hour", "0"], 0, 1)):
+        run(masked, "masking", "schedule", "masked", *arguments)
+        schedule = api("GET", f"{masked.project}/branch_copies/{masked.id}")["copy"]["refresh"]["schedule"]
+        assert schedule == [{"frequency": arguments[0], "hour": hour, "day": day}]
     author = api.cluster.key("author", "--project", masked.project_id)
     author("PATCH", f"{masked.path}/refresh", {"schedule": [{"frequency": "yearly"}]})
     run(masked, "masking", "set", "users.city", "null", "--branch", "masked")

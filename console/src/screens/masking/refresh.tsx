@@ -40,9 +40,10 @@ export function RefreshCard({ branch, copy }: { branch: Branch; copy: Copy }) {
 
   function save(fields: Fields) {
     // The API can set days and several times, which this form does not show.
-    const isSame = fields('frequency') === frequency && Number(fields('hour')) === hour;
+    const newHour = Number(fields('hour'));
+    const atNewHour = newHour === hour ? schedule : schedule.map((item) => ({ ...item, hour: newHour }));
     return change('PATCH', path, {
-      schedule: isSame ? schedule : scheduleOf(fields('frequency'), Number(fields('hour'))),
+      schedule: fields('frequency') === frequency ? atNewHour : scheduleOf(fields('frequency'), newHour),
       max_age_seconds: Math.round((Number(fields('days')) * DAY) / 1000),
     });
   }
