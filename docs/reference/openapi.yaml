@@ -433,7 +433,8 @@ paths:
                     reserve_ids:
                       type: integer
                       description: >-
-                        Gives the branch this many values of each sequence, which the parent skips. Both branches need a
+                        Gives the branch this many values of each sequence, which the parent skips. The minimum is 2.
+                        Both branches need a
                         read-write endpoint. On a protected parent, only an admin may do this.
                     init_source:
                       type: string

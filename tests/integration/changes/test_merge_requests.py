@@ -458,6 +458,7 @@ def test_bad_requests_are_refused(api, shop):
         assert text in api.expect_error(status, "POST", path, body), body
     assert "--yes" in run(shop, "merge", dev.id, check=False).stderr
     assert "needs a read_write" in api.expect_error(400, "POST", f"{shop.project}/branches", shop.branch_request(False, reserve_ids=5))
+    assert "reserve_ids" in api.expect_error(400, "POST", f"{shop.project}/branches", shop.branch_request(reserve_ids=1))
     assert api("GET", path)["merge_requests"] == []
 
 

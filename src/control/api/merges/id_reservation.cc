@@ -8,6 +8,7 @@
 namespace helium::api {
 namespace {
 
+constexpr int64_t kReservedIdsMin = 2;  // A sequence's MINVALUE must be less than its MAXVALUE.
 constexpr int64_t kReservedIdsMax = 1'000'000'000'000;
 
 // Returns true if the branch was deleted.
@@ -33,7 +34,7 @@ void plan_id_reservation(Call& call, const control::Operation& operation, const 
   if (std::ranges::none_of(call.body["endpoints"].items(10), is_primary))
     count.reject("needs a read_write endpoint on the new branch");
   merges::stage_id_reservation(call.cluster, operation.tenant, operation.branch_id, parent_id,
-                               count.integer(1, kReservedIdsMax, 0));
+                               count.integer(kReservedIdsMin, kReservedIdsMax, 0));
   call.timeout = std::chrono::seconds(30);
 }
 
