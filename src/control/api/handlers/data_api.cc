@@ -6,6 +6,7 @@
 #include "control/api/handlers/jwks.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
+#include "control/store/documents.h"
 
 namespace helium::api {
 namespace {
