@@ -339,8 +339,8 @@ std::vector<std::string> plan_join_groups(std::span<SourceDatabase> databases) {
       column->format = format;
       std::string reason = why_unfit(kind, *column);
       if (kind != first->mask->kind) {
-        reason = fmt::format("it has the rule '{}' and {} has '{}'", name_of(kind), first_label,
-                             name_of(first->mask->kind));
+        reason =
+            fmt::format("it has the rule '{}' and {} has '{}'", name_of(kind), first_label, name_of(first->mask->kind));
       } else if (kind == MaskKind::kNumber && column->type != first->type) {
         reason = fmt::format("the rule 'number' gives different results for its type {} and for the type {} of {}",
                              column->type_name, first->type_name, first_label);
