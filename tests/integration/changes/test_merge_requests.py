@@ -644,3 +644,19 @@ def test_each_version_of_postgresql(make_cluster_of, version):
     run(main, "undo", "merge", request["id"], "--yes")
     assert [len(row) for row in rows(main, "SELECT * FROM sale")] == [1]
     check_merge_beside_an_open_transaction(main)
+
+
+@pytest.mark.long
+def test_an_undo_of_a_transaction_takes_a_migration_and_an_undo_of_a_table_does_not(shop, tmp_path):
+    shop.sql("CREATE TABLE fee (id int PRIMARY KEY, amount int); INSERT INTO fee VALUES (1, 2)")
+    with shop.connect() as connection, connection.transaction():
+        connection.execute("ALTER TABLE fee ALTER amount TYPE bigint USING amount * 100")
+        xid = connection.execute("SELECT pg_current_xact_id()::text").fetchone()[0]
+    shop.sql("INSERT INTO fee VALUES (2, 300)")
+    (file := tmp_path / "back.sql").write_text("ALTER TABLE fee ALTER amount TYPE int USING amount / 100")
+    assert "--migration" not in run(shop, "undo", "table", "--help").stdout
+    assert "without --table" in run(shop, "undo", "transaction", xid, "--table", "fee", "--yes", check=False).stderr
+    undo = ("undo", "transaction", xid, "--yes", "--migration", str(file))
+    assert "Only your SQL can convert them" in run(shop, *undo, check=False).stderr
+    run(shop, *undo, "--accept", "missed-rows")
+    assert shop.sql("SELECT array_agg(amount ORDER BY id) FROM fee") == [2, 3]
