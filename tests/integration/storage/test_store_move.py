@@ -5,7 +5,6 @@ import re
 import shutil
 import signal
 import subprocess
-import subprocess
 import time
 
 import pytest
