@@ -140,7 +140,7 @@ def test_nodes_that_missed_the_end_of_a_move_follow_a_restore_from_its_target(th
     bucket.objects[complete.replace("new/", "cluster/").replace("/complete", "/moved")] = bucket.objects[complete]
 
     assert "has moved" in cluster.refused_restore(d, "--address", "d")
-    bucket.inject("403", r".*[/=]cluster(/|%2F)", times=None)
+    bucket.inject("403", f"/{bucket.bucket}/cluster/|prefix=cluster", times=None)
     for key in bucket.keys("cluster/"):
         del bucket.objects[key]
     assert cluster.restore(d, "--address", "d", prefix="new").stdout.count("now follows") == 2

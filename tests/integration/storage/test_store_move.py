@@ -228,6 +228,7 @@ def test_a_move_does_not_switch_to_a_store_that_has_lost_a_key(make_cluster, tem
 @pytest.mark.long
 def test_a_crash_during_the_pause_needs_no_operator(make_cluster, temp_dir):
     cluster = make_cluster()
+    cluster.helium("start")  # Unlike the fixture, this starts helium_node.
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     with S3Server() as target:
         target.inject("stall", "PUT .*/complete", times=None)
@@ -249,6 +250,7 @@ def test_a_slow_target_ends_the_pause_and_a_rotated_key_refuses_the_partial_copy
     def delay_once_in_pause(request):
         if delays and config(cluster).get("store_move", {}).get("phase") == "paused":
             time.sleep(delays.pop())  # The server holds its lock, so all requests wait.
+        return ""
 
     monkeypatch.setattr(s3_server, "fault_for", delay_once_in_pause)
     cluster.helium("store", "move", *target, "--no-wait")
