@@ -192,6 +192,7 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
     return field_error("pg_bin_dir", "must be an absolute path");
   HELIUM_ASSIGN(spec.settings, parse_settings(object));
   HELIUM_TRY(read_owner_rights(object, spec));
+  spec.will_clear_secrets = object.value("will_clear_secrets", json()) == true;
   if (const json adoption = object.value("adoption", json());
       adoption.is_object() && spec.mode == EndpointMode::kPrimary)
     spec.adoption = {adoption.value("is_cutover", json()) == true, adoption.value("needs_reindex", json()) == true};

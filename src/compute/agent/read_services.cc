@@ -72,7 +72,8 @@ Status ReadServices::start(const wire::BootstrapReply& bootstrap, const WalRole&
       .prefetch_connection = &prefetch_client(),
   });
   HELIUM_TRY(cache().start(source_.get()));
-  if (!failpoint_is_set(Failpoint::kNoPrewarm)) cache().prefetch_small_relations(first_catalogs(bootstrap));
+  if (!failpoint_is_set(Failpoint::kNoPrewarm))
+    cache().prefetch_small_relations(first_catalogs(bootstrap, spec_.will_clear_secrets));
   return {};
 }
 

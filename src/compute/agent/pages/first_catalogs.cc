@@ -29,10 +29,17 @@ constexpr uint32_t kFirstCatalogs[] = {
     2605, 2661,        // pg_cast
     2690, 2696, 3379,  // indexes of pg_proc, pg_statistic and pg_statistic_ext
 };
+constexpr uint32_t kSecretClearingCatalogs[] = {
+    1255, 2691,  // pg_proc
+    2619,        // pg_statistic
+    2328,        // pg_foreign_data_wrapper
+    2658, 2650,  // indexes of pg_attribute and pg_aggregate
+};
+constexpr uint32_t kTemplate1Database = 1;
 
 }  // namespace
 
-std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap) {
+std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap, bool will_clear_secrets) {
   constexpr std::string_view kBase = "base/";
   std::set<uint32_t> databases;
   for (const std::string& dir : bootstrap.dirs)
@@ -40,13 +47,18 @@ std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstra
       databases.insert(static_cast<uint32_t>(std::strtoul(dir.c_str() + kBase.size(), nullptr, 10)));
   std::vector<vfs::RelationId> catalogs;
   for (const uint32_t relnode : kFirstSharedCatalogs) catalogs.push_back({0, pg::kGlobalTablespace, relnode});
-  const auto add = [&](uint32_t database) {
-    for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
+  const auto add = [&](uint32_t database, const auto& relnodes) {
+    for (const uint32_t relnode : relnodes) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };
   const auto first_user_database = databases.lower_bound(pg::kFirstNormalObjectId);
-  if (first_user_database != databases.begin())
-    add(*std::prev(first_user_database));  // initdb creates "postgres" last.
-  if (first_user_database != databases.end()) add(*first_user_database);
+  // initdb creates "postgres" last.
+  const uint32_t postgres = first_user_database != databases.begin() ? *std::prev(first_user_database) : 0;
+  if (postgres != 0) add(postgres, kFirstCatalogs);
+  if (first_user_database != databases.end()) add(*first_user_database, kFirstCatalogs);
+  if (will_clear_secrets && postgres > kTemplate1Database && databases.contains(kTemplate1Database)) {
+    add(kTemplate1Database, kFirstCatalogs);
+    for (const uint32_t database : {postgres, kTemplate1Database}) add(database, kSecretClearingCatalogs);
+  }
   return catalogs;
 }
 

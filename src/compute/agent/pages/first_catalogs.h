@@ -17,7 +17,8 @@
 namespace helium::agent {
 
 // Returns the shared catalogs, the catalogs of the database "postgres" (for the agent's session), and those of the
-// oldest user database (the one created with the project).
-std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap);
+// oldest user database (the one created with the project). With `will_clear_secrets`, it adds what
+// clear_inherited_secrets() reads, which includes template1.
+std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap, bool will_clear_secrets);
 
 }  // namespace helium::agent

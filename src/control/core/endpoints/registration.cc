@@ -92,6 +92,7 @@ Result<json> inherited_fields(const state::Cluster& cluster, const Endpoint& end
   if (catalog.adoption.is_pending && endpoint.is_primary() && !is_target)
     fields["adoption"] = {{"is_cutover", catalog.adoption.is_cutover},
                           {"needs_reindex", catalog.adoption.needs_reindex}};
+  if (catalog.clears_secrets && endpoint.is_primary()) fields["will_clear_secrets"] = true;
   const bool blocks_connections =
       is_target ||
       (catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on"));
