@@ -245,14 +245,14 @@ def test_a_crash_during_the_pause_needs_no_operator(make_cluster, temp_dir):
 def test_a_slow_target_ends_the_pause_and_a_rotated_key_refuses_the_partial_copy(s3_server, make_cluster, temp_dir, monkeypatch):
     cluster, target = make_cluster(), s3_options(s3_server, temp_dir)[1:]
     cluster.expect_log(*STORAGE_UNAVAILABLE)
-    delays = [45]
+    serve = s3_server.RequestHandlerClass.handle_s3_request
 
-    def delay_once_in_pause(request):
-        if delays and config(cluster).get("store_move", {}).get("phase") == "paused":
-            time.sleep(delays.pop())  # The server holds its lock, so all requests wait.
-        return ""
+    def serve_slowly_in_pause(*arguments):
+        if config(cluster).get("store_move", {}).get("phase") == "paused":
+            time.sleep(8)  # No single request times out.
+        return serve(*arguments)
 
-    monkeypatch.setattr(s3_server, "fault_for", delay_once_in_pause)
+    monkeypatch.setattr(s3_server.RequestHandlerClass, "handle_s3_request", serve_slowly_in_pause)
     cluster.helium("store", "move", *target, "--no-wait")
     wait_until(lambda: "took too long" in cluster.helium("store", "move", "--no-wait"), 120, "the timeout", 2)
     wait_until(lambda: config(cluster)["store_move"]["phase"] == "copying", 20, "the end of the pause")
