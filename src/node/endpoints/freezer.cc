@@ -31,7 +31,8 @@ std::string spec_digest(const std::string& registration) {
   if (!spec.is_object()) return "invalid";
   if (nlohmann::json service = spec["service"]; service.is_object())
     spec["service"] = {service["min_units"], service["max_units"]};
-  for (const char* field : {"wanted", "branch_name", "suspend_timeout_seconds", "node", "cluster_id", "cluster_folder"})
+  for (const char* field : {"wanted", "branch_name", "suspend_timeout_seconds", "node", "cluster_id", "cluster_folder",
+                            "will_clear_secrets"})
     spec.erase(field);
   return wire::hex_name(as_text(Sha256().add(as_bytes(spec.dump())).finish()));
 }

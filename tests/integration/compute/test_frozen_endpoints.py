@@ -325,3 +325,12 @@ def test_a_rebuild_stops_a_frozen_primary_and_a_probe_skips_it(api, main):
     assert "not answering" not in api.cluster.helium("auth", "status")
     api.cluster.run("timeline", "rebuild", "dev", "--tenant-id", main.project_id)
     assert not pid_alive(agent) and dev.sql("TABLE t") == 2
+
+
+@pytest.mark.long
+def test_a_copy_that_has_just_lost_its_secrets_thaws(api, main):
+    api("PATCH", main.path, {"branch": {"protected": True}})
+    copy = main.child()
+    copy.sql("UPDATE t SET x = 2")
+    pid = freeze(copy)
+    assert (copy.sql("TABLE t"), copy.agent_pid()) == (2, pid)
