@@ -84,24 +84,14 @@ constexpr const char* kRebuildCollatedIndexes = R"(
   WHERE oid >= 16384 AND relkind = 'i' AND relpersistence = 'p' AND indisvalid AND (
     NOT indcollation::oid[] <@ '{0, 950, 951}' OR concat(indexprs, indpred) ~ ':inputcollid (?!(0|950|951) )'))";
 
-// Runs the statements that `query` returns. A transaction has at most `batch_size` of them, which bounds its locks.
-Status run_in_batches(PgConnection& connection, const std::string& query, size_t batch_size = 100) {
+// Runs the statements that `query` returns. A transaction has at most kBatchSize of them, which bounds its locks.
+Status run_in_batches(PgConnection& connection, const std::string& query) {
+  constexpr size_t kBatchSize = 100;
   HELIUM_ASSIGN(const PgConnection::Rows statements, connection.query(query));
   std::string batch;
   for (size_t count = 1; count <= statements.size(); ++count) {
     batch += statements[count - 1][0] + ";";
-    if (count % batch_size == 0 || count == statements.size()) HELIUM_TRY(connection.query(std::exchange(batch, "")));
-  }
-  return {};
-}
-
-Status roll_back_prepared_transactions(const HostPort& postgres, PgConnection& main) {
-  HELIUM_ASSIGN(const auto databases, main.query("SELECT DISTINCT dbid FROM pg_prepared_xact()"));
-  for (const std::vector<std::string>& row : databases) {
-    const std::string oid = fmt::format("'{}'::oid", row[0]);
-    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid));
-    HELIUM_TRY(run_in_batches(
-        connection, "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xact() WHERE dbid = " + oid, 1));
+    if (count % kBatchSize == 0 || count == statements.size()) HELIUM_TRY(connection.query(std::exchange(batch, "")));
   }
   return {};
 }

@@ -155,6 +155,17 @@ Status for_each_database(const HostPort& postgres, PgConnection& main,
   return {};
 }
 
+Status roll_back_prepared_transactions(const HostPort& postgres, PgConnection& main) {
+  HELIUM_ASSIGN(const auto databases, run_api_statement(main, "SELECT dbid FROM pg_prepared_xact() GROUP BY dbid"));
+  for (const std::vector<std::string>& row : databases) {
+    const std::string database = oid_literal(row[0]);
+    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, database));
+    HELIUM_TRY(run_generated(
+        connection, "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xact() WHERE dbid = " + database));
+  }
+  return {};
+}
+
 Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
   HELIUM_ASSIGN(const auto triggers,
                 run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));

@@ -34,6 +34,9 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
 Status for_each_database(const HostPort& postgres, PgConnection& main,
                          const std::function<Status(PgConnection&)>& work);
 
+// Rolls back the prepared transactions of all databases.
+Status roll_back_prepared_transactions(const HostPort& postgres, PgConnection& main);
+
 // Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
 // event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
 // After an error the caller must close the connection.
