@@ -4,10 +4,12 @@ Method: every such secret contains one marker, and each way to the copy's data a
 
 import contextlib
 import json
+import urllib.error
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cluster import PG_DISTRIB_DIR, wait_until
+from harness.cluster import PG_DISTRIB_DIR, http, wait_until
 from harness.console import operator_console
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
@@ -35,6 +37,14 @@ CATALOGS = ["pg_subscription", "pg_user_mapping", "pg_foreign_data_wrapper", "pg
             "pg_db_role_setting", "pg_statistic"]
 # Lists the catalogs that have the marker.
 LEAKS = "SELECT concat_ws(' ', " + ", ".join(f"(SELECT '{each}' FROM {each} x WHERE x::text ~ '{MARKER}' LIMIT 1)" for each in CATALOGS) + ")"
+
+
+def files_with_secrets(admin):
+    """Lists the catalogs that have the marker anywhere in their pages."""
+    admin.execute("CREATE EXTENSION IF NOT EXISTS pageinspect")
+    search = """SELECT FROM generate_series(0, pg_relation_size(%(name)s::text::regclass) / 8192 - 1) page
+                WHERE position(%(marker)s IN get_raw_page(%(name)s::text, page::int)) > 0"""
+    return [each for each in CATALOGS if admin.execute(search, {"name": each, "marker": MARKER.encode()}).rowcount]
 
 
 def create_production(api, **options):
@@ -80,7 +90,8 @@ def test_neither_a_copy_nor_its_past_has_the_secrets(production):
     assert "no read-write endpoint" in key.expect_error(422, "GET", f"{copy.path}/schema?db_name=neondb&lsn={start}")
 
     # The past is requested before anything else has connected.
-    key("POST", copy.project + "/endpoints", {"endpoint": {"branch_id": copy.id, "type": "read_write"}})
+    primary = key("POST", copy.project + "/endpoints", {"endpoint": {"branch_id": copy.id, "type": "read_write"}})["endpoint"]
+    copy = Branch(key, {"branch": copy.get(), "endpoints": [primary]})
     schema = key("GET", f"{copy.path}/schema?db_name=neondb&lsn={start}")["sql"]
     assert "host 'one'" in schema and MARKER not in schema
     replica = key("POST", copy.project + "/endpoints", {"endpoint": {"branch_id": copy.id, "type": "read_only"}})["endpoint"]["id"]
@@ -88,6 +99,9 @@ def test_neither_a_copy_nor_its_past_has_the_secrets(production):
         assert console.sql(copy.path, LEAKS, **where) == "", where
     console.sql(copy.path, "ALTER DATABASE sealed ALLOW_CONNECTIONS true; SELECT 1")
     assert console.sql(copy.path, LEAKS, database_name="sealed") == ""
+    for database in ("neondb", "sealed"):
+        with copy.admin(database) as admin:
+            assert files_with_secrets(admin) == []
     assert copy_with(key, copy, parent_lsn=start).sql(LEAKS) == ""
 
     remaining = """SELECT concat_ws(' ', current_setting('app.mode'), srvoptions, umoptions, (TABLE t))
@@ -207,7 +221,75 @@ def test_the_files_of_the_catalogs_have_no_secrets_in_any_version(make_cluster_o
     assert copy.sql(LEAKS) == ""
     for branch, expected in ((production, CATALOGS), (copy, [])):
         with branch.admin() as admin:
-            admin.execute("CREATE EXTENSION pageinspect")
-            search = """SELECT FROM generate_series(0, pg_relation_size(%(name)s::text::regclass) / 8192 - 1) page
-                        WHERE position(%(marker)s IN get_raw_page(%(name)s::text, page::int)) > 0"""
-            assert [each for each in CATALOGS if admin.execute(search, {"name": each, "marker": MARKER.encode()}).rowcount] == expected
+            assert files_with_secrets(admin) == expected
+
+
+def clear_secrets(endpoint):
+    http("POST", endpoint.http_port, "/v1/catalog", {"changes": [{"op": "clear_secrets"}]})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ending", ["DROP FOREIGN DATA WRAPPER wrapper CASCADE; COMMIT", "ROLLBACK", "PREPARE TRANSACTION 'p'"])
+def test_clearing_removes_invisible_rows(cluster, ending):
+    endpoint = cluster.endpoint(settings={"max_prepared_transactions": 1})
+    with endpoint.connect() as admin:
+        admin.execute(f"BEGIN; CREATE ROLE neondb_owner; {FOREIGN_OBJECTS} {ending}")
+        assert "pg_user_mapping" in files_with_secrets(admin)
+        clear_secrets(endpoint)
+        assert files_with_secrets(admin) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("query", ["SELECT pg_current_xact_id()", "SELECT 1"])
+def test_clearing_waits_for_an_older_transaction(cluster, query):
+    endpoint = cluster.endpoint()
+    with ThreadPoolExecutor() as pool, endpoint.connect() as admin, endpoint.connect() as older:
+        admin.execute(f"ALTER DATABASE postgres SET app.secret = '{MARKER}'")
+        older.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {query}")
+        clearing = pool.submit(clear_secrets, endpoint)
+        wait_until(lambda: endpoint.value(LEAKS) == "", 30, "the update")
+        with pytest.raises(TimeoutError):
+            clearing.result(timeout=2)
+        # A rewrite at this point would have copied the secret to the WAL.
+        assert endpoint.value("SELECT pg_relation_filenode('pg_db_role_setting') = 'pg_db_role_setting'::regclass")
+        older.execute("COMMIT")
+        clearing.result()
+        assert files_with_secrets(admin) == []
+
+
+@pytest.mark.long
+def test_clearing_cancels_a_slow_automatic_analyze(cluster):
+    endpoint = cluster.endpoint(settings={"autovacuum_naptime": 1})
+    with endpoint.connect() as admin:
+        admin.execute(f"""ALTER DATABASE postgres SET app.secret = '{MARKER}';
+            CREATE TABLE t WITH (fillfactor = 10, autovacuum_vacuum_insert_threshold = -1, autovacuum_vacuum_cost_limit = 1,
+                                 autovacuum_vacuum_cost_delay = 100) AS SELECT generate_series(1, 30000)""")
+        wait_until(lambda: admin.execute("SELECT FROM pg_stat_progress_analyze WHERE relid = 't'::regclass").rowcount, 60, "ANALYZE")
+        clear_secrets(endpoint)
+        assert files_with_secrets(admin) == []
+
+
+@pytest.mark.long
+def test_clearing_that_fails_after_its_update_is_finished_by_the_next(cluster):
+    endpoint = cluster.endpoint()
+
+    def defer_cleanup(age):
+        endpoint.sql(f"ALTER SYSTEM SET vacuum_defer_cleanup_age = {age}")
+        endpoint.sql("SELECT pg_reload_conf()")
+        wait_until(lambda: endpoint.value("SHOW vacuum_defer_cleanup_age") == str(age), 30, "the reload")
+
+    endpoint.sql(f"ALTER DATABASE postgres SET app.secret = '{MARKER}'")
+    defer_cleanup(100)
+    with pytest.raises(urllib.error.HTTPError) as error:
+        clear_secrets(endpoint)
+    assert "vacuum_defer_cleanup_age" in error.value.read().decode() and endpoint.value(LEAKS) == ""
+    defer_cleanup(0)
+    clear_secrets(endpoint)
+    with endpoint.connect() as admin:
+        assert files_with_secrets(admin) == []
+
+    # Without secrets, no catalog is rewritten.
+    files = "SELECT sum(pg_relation_filenode(oid)::int8) FROM pg_class"
+    before = endpoint.value(files)
+    clear_secrets(endpoint)
+    assert endpoint.value(files) == before

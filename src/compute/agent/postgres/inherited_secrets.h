@@ -12,7 +12,8 @@
 namespace helium::agent {
 
 // Changes the shared catalogs through `main`, which is not in a transaction, and then connects to each database. It
-// runs no code that a tenant wrote, and can be repeated after a failure.
+// runs no code that a tenant wrote, and can be repeated after a failure. It rolls back all prepared transactions, and
+// cancels background work that delays it. It fails if it cannot remove the old row versions from a catalog's file.
 Status clear_inherited_secrets(const HostPort& postgres, PgConnection& main);
 
 }  // namespace helium::agent
