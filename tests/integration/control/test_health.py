@@ -86,7 +86,7 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
         connection.execute("CREATE TABLE t (x int); INSERT INTO t VALUES (1)")
         cluster.helium("pageserver", "stop")
         assert set(findings(cluster)) == {("main", "pageserver_down")}
-        assert json.loads(cluster.helium("status", "--json"))["projects"][0]["trouble"] == "pageserver down"
+        assert json.loads(cluster.helium("status", "--json"))["projects"][0]["trouble"] == "pageserver_down"
         assert "the pageserver does not respond" in doctor_lines(cluster, "problem", 1)
         wait_for_gauge(cluster, "storage_daemon_up", 'daemon="pageserver"', 0)
         connection.execute("INSERT INTO t VALUES (2)")

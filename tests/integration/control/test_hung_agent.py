@@ -12,11 +12,13 @@ import os
 import pathlib
 import platform
 import signal
+import socket
 import struct
 
 import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE
 
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
@@ -198,16 +200,17 @@ def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):
 @pytest.mark.long
 @pytest.mark.cold
 def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
     cluster.helium("control", "start", env={"HELIUM_HANG_TIMEOUT_SECONDS": "8"})
     agent = endpoint.agent_pid
     with endpoint.connect() as session:
         session.execute("SELECT FROM big WHERE ctid = '(0,1)'")
-        freeze(cluster.pid("pageserver"))
-        try:
+        # helium_node would restart a frozen pageserver, so a socket that never responds takes its place.
+        cluster.helium("pageserver", "stop")
+        with socket.create_server(("127.0.0.1", cluster.pageserver_port)):
             session.pgconn.send_query(b"SELECT FROM big WHERE ctid = '(900,1)'")
             wait_until(lambda: any(wait["seconds"] > 20 for wait in endpoint.status()["waits"]), 120, "a long wait", 1)
-        finally:
-            os.kill(cluster.pid("pageserver"), signal.SIGCONT)
+        cluster.helium("pageserver", "start")
         assert [result.ntuples for result in iter(session.pgconn.get_result, None)] == [1]
     assert endpoint.agent_pid == agent
