@@ -29,7 +29,13 @@ Result<std::optional<RelSizeValue>> RelSizes::get(const pg::RelTag& rel) {
 }
 
 Status RelSizes::drop_if_exists(const pg::RelTag& rel) {
-  HELIUM_ASSIGN(const auto size, forks_.find(rel) != nullptr ? get(rel) : reader_.rel_size(rel, record_end_lsn_));
+  const bool is_cached = forks_.find(rel) != nullptr;
+  if (!is_cached) {
+    // PageReader::rel_size() would record each missing fork in the version cache, which all tenants share.
+    HELIUM_ASSIGN(const auto versions, reader_.store().reader().get_versions(Key::rel_size(rel), record_end_lsn_));
+    if (versions.empty() || versions.front().kind == layer::ValueKind::kTombstone) return {};
+  }
+  HELIUM_ASSIGN(const auto size, get(rel));
   if (size) drop(rel);
   return {};
 }
