@@ -125,7 +125,7 @@ def test_a_promoted_branch_keeps_its_history_and_older_siblings_without_its_ance
     assert cluster.helium("timeline", "promote", "heir").endswith("now its children: older\n")
     assert "already" in cluster.helium("timeline", "promote", "heir")
     largest = max((cluster.repo / "object_store").glob(f"tenants/*/layers/{promoted_id}/*"), key=lambda path: path.stat().st_size)
-    assert largest.stat().st_nlink == 2, "nothing is copied"
+    assert any(map(largest.samefile, largest.parent.parent.glob(f"{cluster.main_id}/*"))), "nothing is copied"
     assert (promoted.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
     for name in ("younger", "main"):
         cluster.helium("timeline", "delete", "--yes", name)
