@@ -47,7 +47,7 @@ jobs:
           key: long-${{ matrix.name }}-${{ github.sha }}
           restore-keys: long-${{ matrix.name }}-
       - uses: mamba-org/setup-micromamba@v2  # Some tests take programs from conda-forge.
-      - run: scripts/deps build check && scripts/build release programs
+      - run: scripts/deps build check clients && scripts/build release programs
       - run: ./check --group ${{ matrix.name }}
         timeout-minutes: 40  # Divide a group that reaches this limit.
       - if: failure()
