@@ -97,6 +97,36 @@ TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
   EXPECT_EQ(disk_reads_, 5);
 }
 
+TEST_F(StoreRead, TheVersionsOfOnePageDoNotFillTheBlockCache) {
+  options_.block_cache = std::make_shared<BlockCache>(64 << 20);
+  const auto store = create(nullptr, 100);
+  const Key page = Key::rel_block(test_rel(1), 0);
+  const Bytes record(8000);
+  for (uint64_t lsn = 101; lsn <= 1100; ++lsn) {
+    const Put put{page, ValueKind::kRecord, false, record};
+    ASSERT_TRUE(store->writer().write(Lsn(lsn), {&put, 1}));
+  }
+  const Put next_page{page.next(), ValueKind::kRecord, true, record};
+  ASSERT_TRUE(store->writer().write(Lsn(1101), {&next_page, 1}));
+  flush(*store, 1101);
+
+  uint64_t last_lsn = 100;
+  ASSERT_TRUE(store->reader().for_each_version(page, Lsn(), Lsn(1101), [&](const Version& version) {
+    EXPECT_EQ(version.lsn, Lsn(++last_lsn));
+    return Status();
+  }));
+  EXPECT_EQ(last_lsn, 1100u);
+  EXPECT_LT(options_.block_cache->stats().bytes, 1u << 20);
+
+  std::vector<Lsn> newest;
+  ASSERT_TRUE(store->reader().scan_latest(KeyRange::all(), Lsn(1101), [&](const Key&, const Version& version) {
+    newest.push_back(version.lsn);
+    return true;
+  }));
+  EXPECT_EQ(newest, (std::vector{Lsn(1100), Lsn(1101)}));
+  EXPECT_LT(options_.block_cache->stats().bytes, 2u << 20);
+}
+
 TEST_F(StoreRead, DamageInACoalescedReadAffectsOnlyItsBlock) {
   const auto blocks = write_pages();
   std::fstream(std::filesystem::directory_iterator(dir_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20)

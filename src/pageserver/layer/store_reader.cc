@@ -197,7 +197,7 @@ Result<std::vector<Version>> StoreReader::list_versions(const Key& key, Lsn afte
 
 // The first pass finds the pieces, newest first, and the second one reads them again in the other order. A flush or job
 // removes a version only in favour of a later image. That changes the same or a later piece, so the second pass notices
-// it.
+// it. Both bypass the block cache, which the versions of one key could otherwise fill.
 Status StoreReader::for_each_version(const Key& key, Lsn after, Lsn at,
                                      const std::function<Status(const Version&)>& visit) const {
   struct Piece {
@@ -211,7 +211,7 @@ Status StoreReader::for_each_version(const Key& key, Lsn after, Lsn at,
     KeyRead piece(key, after);
     piece.upto = upto;
     piece.bytes_left = kVersionBytesMin * kLoadedVersionsMax;
-    HELIUM_TRY(read({&piece, 1}, at, Until::kWillInit, false));
+    HELIUM_TRY(read({&piece, 1}, at, Until::kWillInit, false, Caching::kBypass));
     HELIUM_TRY(piece.status);
     versions = std::move(piece.found);
     return Piece{upto, versions.empty() ? Lsn() : versions.back().lsn, versions.size(), piece.is_deferred};

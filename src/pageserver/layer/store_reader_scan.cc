@@ -79,11 +79,22 @@ class FileScanCursor final : public ScanCursor {
   }
 
  private:
+  // Replaces the cursor by one at the same position.
+  Status set_caching(Caching caching) {
+    if (!cursor_->valid()) return {};
+    const Position position = cursor_->entry().position;
+    return cursor_.emplace(layer_, caching).seek(position);
+  }
+
   // Consumes all entries of the cursor's key, and leaves the cursor after them.
   Status find_visible_key() {
+    // A page whose redo fails can have any number of records, so only this much of a key goes into the block cache.
+    constexpr size_t kCachedKeyBytes = 1 << 20;
     valid = false;
     while (!valid && cursor_->valid() && cursor_->entry().position.key < end_) {
       key = cursor_->entry().position.key;
+      size_t key_bytes = 0;
+      bool bypasses_cache = false;
       while (cursor_->valid() && cursor_->entry().position.key == key) {
         const EntryView& entry = cursor_->entry();
         if (floor_lsn_ < entry.position.lsn && entry.position.lsn <= max_lsn_) {
@@ -93,8 +104,12 @@ class FileScanCursor final : public ScanCursor {
           will_init_ = entry.will_init;
           HELIUM_ASSIGN(value_, cursor_->value());
         }
+        key_bytes += kEntryHeaderSize + entry.value_size;
         HELIUM_TRY(cursor_->next());
+        if (key_bytes > kCachedKeyBytes && !std::exchange(bypasses_cache, true))
+          HELIUM_TRY(set_caching(Caching::kBypass));
       }
+      if (bypasses_cache) HELIUM_TRY(set_caching(Caching::kInsert));
     }
     // A scan can have any number of cursors, so none keeps a large value in memory while it waits.
     constexpr size_t kLargeValueBytes = 512 << 10;

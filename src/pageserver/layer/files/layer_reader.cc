@@ -107,7 +107,9 @@ Result<BlockCache::Block> LayerReader::data_block(const LayerHeader& header, con
   const auto pinned =
       std::ranges::lower_bound(blocks_, ref.offset, {}, [](const PinnedBlock& block) { return block.ref.offset; });
   if (pinned != blocks_.end() && pinned->ref == ref && pinned->bytes) return pinned->bytes;
-  return file_.data_block(header, ref);
+  // The block with the key's newest version is always cached, because it may also contain the next key of a scan.
+  const bool has_newest = ref == IndexPage(*place_.page).block(place_.slot);
+  return file_.data_block(header, ref, has_newest ? Caching::kInsert : caching_);
 }
 
 Result<bool> LayerReader::collect(const VersionQuery& query, std::vector<Version>& found) {
