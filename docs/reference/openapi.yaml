@@ -424,6 +424,7 @@ paths:
                       description: >-
                         The id of a branch to replace, instead of `name`. When the new branch is ready, it gets the name of that
                         branch, which is deleted with a recovery period. If the creation fails, that branch stays.
+                        It excludes `reserve_ids`.
                     parent_id: {type: string, description: 'The parent. If you omit it, the default branch is used.'}
                     parent_lsn: {type: string, description: 'The LSN to start from, such as `0/16F9A00`.'}
                     parent_timestamp:

@@ -459,6 +459,8 @@ def test_bad_requests_are_refused(api, shop):
     assert "--yes" in run(shop, "merge", dev.id, check=False).stderr
     assert "needs a read_write" in api.expect_error(400, "POST", f"{shop.project}/branches", shop.branch_request(False, reserve_ids=5))
     assert "reserve_ids" in api.expect_error(400, "POST", f"{shop.project}/branches", shop.branch_request(reserve_ids=1))
+    replacement = {"branch": {"replaces": dev.id, "reserve_ids": 5}, "endpoints": [{"type": "read_write"}]}
+    assert "cannot be combined" in api.expect_error(400, "POST", f"{shop.project}/branches", replacement)
     assert api("GET", path)["merge_requests"] == []
 
 

@@ -27,6 +27,8 @@ bool delete_new_branch(Call& call) {
 void plan_id_reservation(Call& call, const control::Operation& operation, const std::string& parent_id) {
   const Input count = call.body["branch"]["reserve_ids"];
   if (!count) return;
+  // A failed reservation deletes the new branch, and by then the old one would be deleted too.
+  if (call.body["branch"]["replaces"]) count.reject("cannot be combined with replaces. Delete the old branch first");
   const state::TimelineConfig& parent = call.branch(parent_id);
   authorize(call, Permission::kChange, {.timeline = &parent});  // The reservation advances the parent's sequences.
   call.primary_of(parent);
@@ -43,10 +45,8 @@ json created_branch_response(Call& call) {
   const Result<json> reserved =
       merges::reserve_ids(call.engine, call.cluster, call.operation.tenant, call.operation.branch_id);
   if (!reserved) {
-    std::string hint =
+    const std::string hint =
         delete_new_branch(call) ? "The branch was not created." : "Delete the new branch, and try again.";
-    if (const Input replaced = call.body["branch"]["replaces"])
-      hint += fmt::format(" To get the replaced branch back, recover {}.", replaced.text());
     reject_request(kNotAllowed, "could not reserve ids: " + control::public_text(reserved.error()), hint);
   }
   or_throw(call.cluster.refresh());
