@@ -352,10 +352,12 @@ Status DataKeys::remove_old_wrappings(const std::string& owner, ListedKeys liste
 
 Status DataKeys::retire_before(const std::string& owner, uint64_t version) {
   HELIUM_ASSIGN(const WrappingKeys wrapping, source_());
-  HELIUM_ASSIGN(const ListedKeys listed, list(owner));
+  HELIUM_ASSIGN(ListedKeys listed, list(owner));
   if (listed.erased_under) return fail(explain_unusable(owner, listed, {}));
+  // A key that this process cannot unwrap gets no retired copy, so it must stay.
+  std::erase_if(listed.wrappings, [&](const auto& key) { return !is_wrapped_with_any(key.second, wrapping); });
   for (const auto& [id, wrapping_ids] : listed.wrappings) {
-    if (data_key_version(id) >= version || !is_wrapped_with_any(wrapping_ids, wrapping)) continue;
+    if (data_key_version(id) >= version) continue;
     HELIUM_ASSIGN(const DataKey key, find(owner, id));
     HELIUM_TRY(upload(retired_owner(owner), key, wrapping));
     HELIUM_TRY(download(retired_owner(owner), id, wrapping));

@@ -202,6 +202,17 @@ TEST_F(Encryption, APutThatOutlivesItsKeyAndItsWriterIsRefusedButNotLost) {
   EXPECT_TRUE(bucket->list("keys/retired-")->empty());
 }
 
+TEST_F(Encryption, ARetirementLeavesAKeyThatItCannotUnwrap) {
+  ASSERT_TRUE(process()->put(wal, as_bytes("content"), PutMode::kReplace));
+  const std::string name = bucket->list("keys/" + tenant)->at(0).key;
+  ASSERT_TRUE(process()->keys().add(tenant));
+  std::string foreign = name;  // The name ends with the id of the wrapping key.
+  foreign.back() = foreign.back() == 'e' ? 'f' : 'e';
+  ASSERT_TRUE(bucket->put(foreign, as_bytes("wrapped"), PutMode::kReplace) && bucket->remove(name));
+  ASSERT_TRUE(process()->keys().retire_before(tenant, 2));
+  EXPECT_TRUE(bucket->get(foreign));
+}
+
 TEST_F(Encryption, ASlowPutRestoresItsKeyEvenIfItsResponseIsLost) {
   for (const bool is_response_lost : {false, true}) {
     bucket = std::make_shared<MemoryStore>();
