@@ -13,7 +13,7 @@ import threading
 import psycopg
 import pytest
 
-from harness.cluster import freeze
+from harness.cluster import freeze, parse_lsn
 from harness.expected_logs import SAFEKEEPER_DISK_FULL
 from test_vanilla_wal import wal_dir
 
@@ -154,6 +154,8 @@ def test_a_damaged_layer_file_is_reported_and_contained(make_cluster):
     cluster.checkpoint()
     other = re.search(r"tenant ([0-9a-f]{32}) success", cluster.helium("tenant", "create")).group(1)
     endpoint.stop()
+    # WAL that is left for the restarted pageserver would need the damaged file too.
+    cluster.wait_for_ingest(max((cluster.safekeeper(number)["commit_lsn"] for number in (1, 2, 3)), key=parse_lsn))
     layers = [path for path in (cluster.repo / "pageserver_1").rglob("layers/*")
               if cluster.main_id in str(path) and path.is_file()]
     assert layers
