@@ -329,6 +329,15 @@ TEST_F(StoreJobs, ALayerStaysInTheStoreWhileAReaderHasIt) {
   EXPECT_EQ(objects(), 1u);
 }
 
+TEST_F(StoreJobs, ChangesOfTheSettingsLeaveFourObjects) {
+  options_.scheduler = nullptr;
+  start();
+  const size_t others = objects_->list("")->size();
+  for (int days = 1; days <= 20; ++days) ASSERT_TRUE(is_ok(tenant_->write_config(as_bytes(std::to_string(days)))));
+  EXPECT_EQ(objects_->list("")->size(), others + 4);
+  EXPECT_EQ(as_text(tenant_->read_config().value()), "20");
+}
+
 TEST_F(StoreJobs, AnUnexpectedlyEmptyObjectStoreGetsUploadsOnlyAfterAnExplicitAttach) {
   options_.scheduler = nullptr;
   start();

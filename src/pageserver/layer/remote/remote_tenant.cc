@@ -26,22 +26,25 @@ std::string with_generation(const std::string& prefix, uint32_t generation) {
 }
 std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:08x}\n", crc32c(as_bytes(text))); }
 
-struct ConfigObject {
-  std::string key;  // It is empty if there is no such object.
-  uint64_t sequence = 0;
-};
+// Parses "GENERATION-SEQUENCE", with which the keys of indexes and of settings end.
+std::optional<IndexVersion> parse_object_version(std::string_view name) {
+  IndexVersion version;
+  if (name.size() > 9 && parse_all_hex(name.substr(0, 8), version.generation) &&
+      parse_all_hex(name.substr(9), version.sequence))
+    return version;
+  return std::nullopt;
+}
 
-Result<ConfigObject> newest_config_object(ObjectStore& store, const std::string& prefix) {
+// Returns the keys of the objects with settings.
+Result<std::map<IndexVersion, std::string>> list_config_objects(ObjectStore& store, const std::string& prefix) {
   HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(prefix));
-  ConfigObject newest;
+  std::map<IndexVersion, std::string> keys;
   for (const ObjectInfo& object : objects) {
     const std::string_view name = std::string_view(object.key).substr(prefix.size());
-    uint32_t generation = 0;
-    uint64_t sequence = 0;
-    if (parse_all_hex(name.substr(0, 8), generation) && (name.size() == 8 || parse_all_hex(name.substr(9), sequence)))
-      newest = {object.key, sequence};
+    if (const auto version = parse_object_version(name)) keys[*version] = object.key;
+    if (uint32_t generation = 0; parse_all_hex(name, generation)) keys[{generation, 0}] = object.key;
   }
-  return newest;
+  return keys;
 }
 
 }  // namespace
@@ -182,9 +185,8 @@ Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<Tim
       const auto timeline = parse_timeline_id(suffix.substr(0, suffix.find('/')));
       if (!timeline || suffix.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
       const std::string_view name = suffix.substr(kIdDigits + 1);
-      if (IndexVersion version; lists_indexes && parse_all_hex(name.substr(0, 8), version.generation) &&
-                                parse_all_hex(name.substr(9), version.sequence)) {
-        timelines[*timeline].indexes.insert(version);
+      if (const auto version = parse_object_version(name); lists_indexes && version) {
+        timelines[*timeline].indexes.insert(*version);
       } else if (!lists_indexes && (parse_layer_name(name) || name.starts_with(EditFile::kNamePrefix))) {
         timelines[*timeline].layers.emplace(name, object.size);
       }
@@ -243,17 +245,21 @@ Status RemoteTenant::remove_timeline(const TimelineId& timeline) {
 Status RemoteTenant::remove_all() { return remove_objects(*store_, prefix()); }
 
 Result<Bytes> RemoteTenant::get_config() const {
-  HELIUM_ASSIGN(const ConfigObject newest, newest_config_object(*store_, config_prefix()));
-  return newest.key.empty() ? Bytes() : store_->get(newest.key);
+  HELIUM_ASSIGN(const auto keys, list_config_objects(*store_, config_prefix()));
+  return keys.empty() ? Bytes() : store_->get(keys.rbegin()->second);
 }
 
 // Each change gets a new key, so that a late repetition of an earlier put, such as a rewrite, cannot undo it.
 Status RemoteTenant::put_config(ByteView config) {
   HELIUM_TRY(confirm_ownership());
-  HELIUM_ASSIGN(const ConfigObject newest, newest_config_object(*store_, config_prefix()));
-  HELIUM_TRY(store_->put(fmt::format("{}-{:016x}", with_generation(config_prefix(), generation_), newest.sequence + 1),
-                         config, PutMode::kReplace));
-  return confirm_ownership();
+  HELIUM_ASSIGN(auto keys, list_config_objects(*store_, config_prefix()));
+  const uint64_t sequence = keys.empty() ? 1 : keys.rbegin()->first.sequence + 1;
+  HELIUM_TRY(store_->put(fmt::format("{}-{:016x}", with_generation(config_prefix(), generation_), sequence), config,
+                         PutMode::kReplace));
+  HELIUM_TRY(confirm_ownership());
+  // Three earlier objects stay for concurrent readers. The next change repeats a removal that fails.
+  while (keys.size() > 3 && store_->remove(keys.begin()->second)) keys.erase(keys.begin());
+  return {};
 }
 
 Result<HeatMap> RemoteTenant::get_heat_map() const {
