@@ -148,11 +148,13 @@ def test_a_replacement_that_fails_or_is_interrupted_leaves_one_branch(api, shop,
     old.sql("UPDATE product SET name = 'old'")
     replace = "helium", "branch", "create", "dev", "--replace"
     assert "rule" in call(local, *replace, "--anonymized").stderr
+    assert "failed" in call(local, "helium", "masking", "status", "dev", check=True).stdout
     assert list(shop.branches()) == ["dev"] and old.sql("TABLE product") == "old"
 
     with start(local, *replace, "--schema-only") as process:
         wait_until(lambda: [each["id"] for each in shop.branches().values()] != [old.id], 60, "the new branch")
         process.kill()
+    assert "schema_only" in call(local, "helium", "masking", "status", "dev", check=True).stdout
     wait_until(lambda: list(shop.branches()) == ["dev"] and not api.cluster.status()["operations"], 120, "the replacement")
     assert sql(call(local, "helium", "branch", "connection-string", "dev", check=True).stdout.strip(), "SELECT count(*) FROM product") == 0
     call(local, "helium", "branch", "recover", old.id, check=True)

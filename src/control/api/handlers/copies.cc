@@ -160,9 +160,10 @@ void submit_copy(Call& call, const CopyRequest& request) {
       control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id,
                                    request.awaits_rows || request.refresh ? rules : rules_of_filled_copy(rules, from));
     }
+    const Input replaced = request.options["replaces"];
     stage_run(call, operation,
               {.branch_id = timeline.branch.id,
-               .branch_name = timeline.branch_name,
+               .branch_name = replaced ? call.branch(replaced.text()).branch_name : timeline.branch_name,
                .is_anonymized = request.is_anonymized,
                .awaits_rows = request.awaits_rows,
                .source_project_id = step.source_project_id,
@@ -263,8 +264,11 @@ json copy_view(Call& call, const control::CopyRecord& stored, bool with_report =
   const control::CopyRecord record = visible_part(call, stored);
   const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), record.branch_id);
   const std::string status = copy_status(call, record);
+  // A copy that replaces a branch is named after its id until it is complete. The record has the name that it will get.
+  const bool has_name =
+      timeline && timeline->branch.is_listed() && (status != "running" || timeline->branch_name != record.branch_id);
   json view{{"branch_id", record.branch_id},
-            {"branch_name", timeline && timeline->branch.is_listed() ? timeline->branch_name : record.branch_name},
+            {"branch_name", has_name ? timeline->branch_name : record.branch_name},
             {"project_id", to_string(call.project().id)},
             {"kind", record.is_anonymized ? "anonymized" : "schema_only"},
             {"source_project_id", record.source_project_id},
