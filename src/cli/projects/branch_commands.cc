@@ -360,6 +360,7 @@ void add_branch_commands(CommandLine& line) {
       .excludes("--anonymized")
       .flag("--replace", arguments.replaces, "If the branch exists, delete it once the new one has been created.")
       .excludes("--if-not-exists")
+      .excludes("--reserve-ids")
       .excludes("--to-project");
   add_branch_run_command(group);
   add("get", "Show a branch with its size and endpoints.", show_branch);
