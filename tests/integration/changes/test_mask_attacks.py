@@ -17,6 +17,11 @@ CREATE TABLE visits (position int, customer int REFERENCES customers) PARTITION 
 CREATE TABLE early_visits PARTITION OF visits FOR VALUES FROM (1) TO (5000);
 CREATE TABLE late_visits PARTITION OF visits DEFAULT;
 INSERT INTO visits SELECT position, id FROM customers WHERE id >= 1000;
+CREATE TABLE devices AS SELECT n, md5(n::text)::uuid AS id FROM generate_series(1, 20) n;
+CREATE FUNCTION spellings(id text) RETURNS text[] RETURN ARRAY[id, upper(id), '{' || id || '}', replace(id, '-', ''),
+  rtrim(regexp_replace(id, '(....)-?', '\\1-', 'g'), '-')];
+CREATE TABLE readings (n int, spelling int, device text, padded char(50));
+INSERT INTO readings SELECT n, i, s, s FROM devices, unnest(spellings(id::text)) WITH ORDINALITY u (s, i);
 CREATE TABLE plain AS SELECT generate_series(1, 2000) AS position;
 CREATE TABLE sessions (id int PRIMARY KEY, token text); CREATE TABLE old_sessions () INHERITS (sessions);
 CREATE TABLE clicks (session int REFERENCES sessions, page text);
@@ -29,6 +34,7 @@ def source(api_of_each_mode):  # noqa: F811
     branch.sql(SCHEMA)
     store_rules(branch, rule("customers.id", "number") | {"join_group": "ids"}, rule("staff.salary", "number"),
                 rule("staff.pin", "number"), rule("staff.bonus", "expression", "anon.noise(bonus, 0.5)"),
+                *(rule(each, "uuid") | {"join_group": "devices"} for each in ("devices.id", "readings.device", "readings.padded")),
                 rule("visits.*", "keep"), rule("sessions.*", "keep"), rule("clicks.*", "keep"), rule("clicks.session", "null"))
     run(branch, "masking", "set", "sessions.*", "empty")
     run(branch, "masking", "set", "staff.customer", "number", "--join-group", "ids")
@@ -49,6 +55,13 @@ def test_a_serial_key_reveals_only_the_columns_that_join_it(source, copy):
         assert len(guessed) == 200 and least <= len(right) <= most, column
     assert masked.sql("SELECT count(*) FROM visits JOIN customers USING (position) WHERE customer = id") == 9000
     assert masked.sql("SELECT min(bonus) BETWEEN 500000 AND 700000 AND max(bonus) BETWEEN 1300000 AND 1500000 FROM staff")
+
+
+def test_a_uuid_in_text_joins_in_each_spelling(source, copy):
+    joined = """SELECT count(*) FROM devices JOIN readings USING (n)
+                WHERE device::uuid = id AND device = (spellings(id::text))[spelling] AND padded::text = device"""
+    assert copy.branch().sql(joined) == source.sql(joined) == 100
+    assert copy.branch().sql("SELECT count(*) FROM devices WHERE id = md5(n::text)::uuid") == 0
 
 
 def test_the_order_of_the_rows_is_lost(source, copy):

@@ -16,7 +16,9 @@ constexpr std::array<std::string_view, 32> kSecondWords{
     "Bank",  "Bridge", "Brook", "Cliff",  "Creek", "Dune",  "Field", "Ford",  "Forest", "Glade", "Glen",
     "Grove", "Harbor", "Hill",  "Lake",   "Lane",  "Marsh", "Mead",  "Mill",  "Moor",   "Park",  "Peak",
     "Pond",  "Ridge",  "Shore", "Spring", "Stone", "Vale",  "Wall",  "Wells", "Wood",   "Yard"};
-constexpr size_t kEmailHashLength = 16, kNameHashLength = 14, kReplacementDigits = 20;
+constexpr size_t kEmailHashLength = 16, kNameHashLength = 14, kReplacementDigits = 20, kUuidDigits = 32;
+constexpr std::string_view kUuidAlphabet = "0123456789abcdef", kUuidPunctuation = "{-} ";
+constexpr std::string_view kCanonicalUuid = "00000000-0000-0000-0000-000000000000";
 constexpr int kFeistelRounds = 10;
 
 bool is_decimal_digit(char c) { return c >= '0' && c <= '9'; }
@@ -35,6 +37,31 @@ size_t within_limit(size_t length, size_t max_length) {
 
 std::string_view without_padding(std::string_view value, const HashFormat& format) {
   return format.ignores_padding ? value.substr(0, value.find_last_not_of(' ') + 1) : value;
+}
+
+// Returns the 32 digits of a UUID in lower case, or an empty string if `text` is no UUID. It accepts more places for
+// punctuation than PostgreSQL's uuid_in() does.
+std::string uuid_digits(std::string_view text) {
+  std::string digits;
+  for (const char c : text) {
+    if (kUuidPunctuation.contains(c)) continue;
+    digits += c >= 'A' && c <= 'F' ? char(c - 'A' + 'a') : c;
+    if (!kUuidAlphabet.contains(digits.back())) return "";
+  }
+  return digits.size() == kUuidDigits ? digits : "";
+}
+
+// Returns `pattern`, which is a UUID, with other digits. They are in upper case if the pattern has such a letter.
+std::string spell_uuid(std::string_view digits, std::string_view pattern) {
+  const bool is_upper_case = pattern.find_first_of("ABCDEF") != pattern.npos;
+  std::string text(pattern);
+  size_t next = 0;
+  for (char& c : text) {
+    if (kUuidPunctuation.contains(c)) continue;
+    c = digits.at(next++);
+    if (is_upper_case && !is_decimal_digit(c)) c = char(c - 'a' + 'A');
+  }
+  return text;
 }
 
 // Returns how many of smallint, integer and bigint are too small for the number with these digits.
@@ -77,13 +104,13 @@ std::string KeyedHash::name(std::string_view value, const HashFormat& format) co
 }
 
 std::string KeyedHash::uuid(std::string_view value, const HashFormat& format) const {
-  Sha256::Digest hash = digest("uuid:", value, format);
+  const std::string digits = uuid_digits(value);
+  Sha256::Digest hash = digest("uuid:", digits.empty() ? value : spell_uuid(digits, kCanonicalUuid), format);
   hash[6] = (hash[6] & std::byte{0x0F}) | std::byte{0x40};  // Version 4.
   hash[8] = (hash[8] & std::byte{0x3F}) | std::byte{0x80};  // The variant of RFC 9562.
   std::string text;
-  for (size_t i = 0; i < 16; ++i)
-    text += fmt::format("{}{:02x}", i == 4 || i == 6 || i == 8 || i == 10 ? "-" : "", std::to_integer<int>(hash[i]));
-  return text;
+  for (size_t i = 0; i < kUuidDigits / 2; ++i) text += fmt::format("{:02x}", std::to_integer<int>(hash[i]));
+  return spell_uuid(text, digits.empty() ? kCanonicalUuid : without_padding(value, format));
 }
 
 std::string KeyedHash::permute(std::string digits, std::string_view tweak) const {

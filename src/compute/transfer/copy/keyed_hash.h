@@ -40,6 +40,7 @@ class KeyedHash {
   std::string email(std::string_view value, const HashFormat& format) const;
   // Returns two words. In a unique column, a hash follows them.
   std::string name(std::string_view value, const HashFormat& format) const;
+  // All spellings of one UUID get the same UUID, each with its own punctuation and case.
   std::string uuid(std::string_view value, const HashFormat& format) const;
   // Permutes a value of a numeric type. The result has the same sign and the same numbers of digits before and after
   // the point, and it fits the same integer types. 0, NaN and the infinities do not change.
