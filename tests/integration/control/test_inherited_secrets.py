@@ -4,12 +4,13 @@ Method: every such secret contains one marker, and each way to the copy's data a
 
 import contextlib
 import json
+import subprocess
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cluster import PG_DISTRIB_DIR, http, wait_until
+from harness.cluster import PG_BIN, PG_DISTRIB_DIR, PG_VERSION, http, wait_until
 from harness.console import operator_console
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
@@ -130,6 +131,28 @@ def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
     script = f"DO $$BEGIN IF ({LEAKS}) <> '' THEN RAISE 'found a secret'; END IF; END$$"
     request = finished("merge_requests", "merge_request", {"source_branch_id": copy.id, "migration": script})
     assert request["status"] == "ready", request
+
+
+@pytest.mark.long
+def test_replication_from_a_copy_shows_no_old_row_versions(api_of_each_mode, tmp_path):  # noqa: F811
+    api, parent = api_of_each_mode, api_of_each_mode.project(pg_version=PG_VERSION)
+    # The roles fill pages of pg_authid, so that their demotion writes whole rows to the WAL.
+    roles = "".join(f"CREATE ROLE r{n} CREATEROLE PASSWORD 'md5{'ab' * 16}';" for n in range(100))
+    as_admin(parent, f"""CREATE USER standby REPLICATION PASSWORD 'old'; {roles}
+                         ALTER DATABASE neondb SET app.secret = '{MARKER}'; ALTER DATABASE neondb RESET app.secret""")
+    secrets = [MARKER, *parent.sql("SELECT array_agg(DISTINCT rolpassword) FROM pg_authid WHERE rolpassword <> '' AND oid <> 10")]
+    key = api.cluster.key("agent", "--project", parent.project_id, "--branches-of", "main")
+    copy = Branch(key, key("POST", parent.project + "/branches", {"endpoints": [{"type": "read_write"}]}))
+    assert copy.sql("SHOW is_superuser") == "off"
+    password = key("POST", copy.path + "/roles/standby/reset_password")["role"]["password"]
+    uri = copy.uri.replace(f"neondb_owner:{copy.password}", f"standby:{password}")
+    end = copy.sql("SELECT (pg_current_wal_flush_lsn() - 1)::text")
+    subprocess.run([PG_BIN / "pg_receivewal", "-d", uri, "-D", tmp_path, "--no-loop", "--no-sync", "--endpos", end], check=True)
+    contents = {"WAL": b"".join(path.read_bytes() for path in tmp_path.iterdir()),
+                "backup": subprocess.check_output([PG_BIN / "pg_basebackup", "-d", uri, "-D-", "-Ft", "-Xnone", "-cfast"])}
+    own_verifier = copy.sql("SELECT rolpassword FROM pg_authid WHERE rolname = 'standby'")
+    assert [name for name, content in contents.items() if own_verifier[-40:].encode() in content] == list(contents)
+    assert [(name, each) for name, content in contents.items() for each in secrets if each[-40:].encode() in content] == []
 
 
 def test_a_reader_of_a_protected_branch_cannot_read_its_secrets(production):
@@ -288,8 +311,8 @@ def test_clearing_that_fails_after_its_update_is_finished_by_the_next(cluster):
     with endpoint.connect() as admin:
         assert files_with_secrets(admin) == []
 
-    # Without secrets, no catalog is rewritten.
-    files = "SELECT sum(pg_relation_filenode(oid)::int8) FROM pg_class"
+    # Without secrets, no catalog of a database is rewritten.
+    files = "SELECT sum(pg_relation_filenode(oid)::int8) FROM pg_class WHERE NOT relisshared"
     before = endpoint.value(files)
     clear_secrets(endpoint)
     assert endpoint.value(files) == before

@@ -74,12 +74,9 @@ Status wait_for_vacuum_horizon(PgConnection& connection) {
   }
 }
 
-// Runs an UPDATE or a DELETE on `catalog`, and then rewrites the catalog without any old row versions. It must wait
-// before the rewrite, which would otherwise copy them to the new file and to the WAL.
-Status overwrite_catalog(PgConnection& connection, const std::string& catalog, const std::string& statement) {
-  HELIUM_ASSIGN(const auto size, run_api_statement(connection, fmt::format("SELECT pg_relation_size('{}')", catalog)));
-  if (size[0][0] == "0") return {};
-  HELIUM_TRY(run_api_statement(connection, statement));
+// Rewrites `catalog` without any old row versions. It must wait before the rewrite, which would otherwise copy them to
+// the new file and to the WAL.
+Status rewrite_catalog(PgConnection& connection, const std::string& catalog) {
   // VACUUM FULL counts the old row versions that it copies in reltuples. A concurrent change also causes a difference.
   const std::string check = fmt::format(
       "SELECT FROM pg_class WHERE oid = '{0}'::regclass AND reltuples = (SELECT count(*)::real FROM {0})", catalog);
@@ -91,6 +88,14 @@ Status overwrite_catalog(PgConnection& connection, const std::string& catalog, c
   }
   return fail(ErrorCode::kUnavailable, clearing_failure(catalog + " still has old row versions"),
               "Restart the endpoint.");
+}
+
+// Runs an UPDATE or a DELETE on `catalog`, and then rewrites it.
+Status overwrite_catalog(PgConnection& connection, const std::string& catalog, const std::string& statement) {
+  HELIUM_ASSIGN(const auto size, run_api_statement(connection, fmt::format("SELECT pg_relation_size('{}')", catalog)));
+  if (size[0][0] == "0") return {};
+  HELIUM_TRY(run_api_statement(connection, statement));
+  return rewrite_catalog(connection, catalog);
 }
 
 // `value` is an SQL expression.
@@ -144,7 +149,11 @@ Status clear_inherited_secrets(const HostPort& postgres, PgConnection& main) {
   if (!shared_secrets.empty()) {
     HELIUM_TRY(begin_rewrites());
     HELIUM_TRY(clear_shared_secrets(main));
+  } else {
+    HELIUM_TRY(rewrite_catalog(main, "pg_db_role_setting"));  // No query shows whether the parent has removed a secret.
   }
+  // A role with REPLICATION could read the parent's verifiers in a base backup, or in page images in the WAL.
+  HELIUM_TRY(rewrite_catalog(main, "pg_authid"));
   const auto clear_if_needed = [&](PgConnection& connection) -> Status {
     HELIUM_ASSIGN(const auto secrets,
                   run_api_statement(connection, fmt::format(kFindDatabaseSecrets, kSecretStatistics)));

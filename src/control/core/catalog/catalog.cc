@@ -99,8 +99,9 @@ Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& prima
 
 json first_start_request(const Catalog& desired, const Catalog& existing) {
   json changes = json::array();
-  if (desired.clears_secrets && desired.forbids_superusers) changes.push_back(change_json({"remove_superusers"}));
+  // The passwords go first, because any other update of a role can copy its verifier to the WAL.
   if (desired.clears_passwords) changes.push_back(change_json({"clear_passwords"}));
+  if (desired.clears_secrets && desired.forbids_superusers) changes.push_back(change_json({"remove_superusers"}));
   if (desired.clears_secrets) changes.push_back(change_json({"clear_secrets"}));
   for (const auto& [name, role] : desired.roles) {
     const auto existing_role = existing.roles.find(name);
