@@ -17,7 +17,7 @@ NAMES = "abc"
 class PatroniCluster:
     def __init__(self, network):
         if not shutil.which("patroni") or not shutil.which("etcd"):
-            raise SystemExit("The comparison needs Patroni and etcd: run 'scripts/deps check bench'.")
+            raise SystemExit("The comparison needs Patroni and etcd: run 'scripts/deps check clients'.")
         self.hosts = [network.add_host(name) for name in NAMES]
         for host in self.hosts:
             shutil.chown(host.disk, "postgres", "postgres")

@@ -144,7 +144,7 @@ def test_a_restored_snapshot_or_another_server_stops_the_follower(own_api, serve
     check_equal(main, other)
 
 
-@pytest.mark.skipif(not shutil.which("patroni"), reason="needs Patroni: run 'scripts/deps bench'")
+@pytest.mark.skipif(not shutil.which("patroni"), reason="needs Patroni: run 'scripts/deps clients'")
 def test_a_patroni_pair_is_followed_through_a_switchover_and_a_crash(own_api, servers, temp_dir):
     a, b = servers.unstarted(15), servers.unstarted(15)
     etcd, peer = (f"127.0.0.1:{a.pg_port + offset}" for offset in (20, 21))
