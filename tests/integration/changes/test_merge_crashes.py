@@ -56,7 +56,7 @@ def control_dies(cluster, failpoint, step):
         cluster.start()
 
 
-def check_outcome(request, target, status):
+def check_outcome(request, target, status, snapshots=1):
     """Checks that the request tells the truth, and that it can be merged exactly once."""
     request.wait().expect(status)
     if status == "ready":
@@ -64,7 +64,7 @@ def check_outcome(request, target, status):
         request.post("merge").expect("merged")
     assert target.sql("SELECT count(*) FROM event") == ROWS
     assert target.sql(f"SELECT count(*) FROM helium.merges WHERE request_id = '{request['id']}'") == 1
-    wait_for_clean_up(target, snapshots=1)
+    wait_for_clean_up(target, snapshots)
 
 
 @LONG
@@ -81,7 +81,7 @@ def test_control_dies_during_the_preparation(api, load, source, step):
 def test_control_dies_after_it_has_migrated_a_copy_of_the_base(api, load, source):
     with control_dies(api.cluster, "merge_dies_at", "after copy of base"):
         request = open_merge(source, load.branch, wait=False, migration=f"INSERT INTO event SELECT generate_series(1, {ROWS})")
-    check_outcome(request, load.branch, "ready")
+    check_outcome(request, load.branch, "ready", snapshots=2)  # The second attempt's copy stays as the parent of its snapshot.
 
 
 @pytest.mark.parametrize("step, status", [pytest.param("before merge", "merged", marks=LONG), pytest.param("before program", "ready", marks=LONG),

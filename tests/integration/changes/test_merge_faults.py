@@ -23,12 +23,19 @@ def pgbench(database, *options):
 
 @pytest.mark.long
 def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_all(fork):
+    assert any(kill_merges_until_one_commits(fork) for _ in range(30))
+
+
+def kill_merges_until_one_commits(fork):
+    """Returns whether the last merge was killed too. One that need not retry for its locks has fewer steps, and can end first."""
     # A sequence with a cache is rolled back. One without advances with nextval, so a killed merge may leave a gap in it.
-    f = fork("CREATE TABLE audit (id serial PRIMARY KEY, n serial); ALTER SEQUENCE audit_id_seq CACHE 2")
-    for database in (f.target, f.source):
-        subprocess.run(pgbench(database, "-i", "-I", "dtp"), check=True, capture_output=True)
-        database.sql("""INSERT INTO pgbench_branches VALUES (1, 0); INSERT INTO pgbench_tellers SELECT generate_series(1, 10), 1, 0;
-                        INSERT INTO pgbench_accounts SELECT generate_series(1, 1000), 1, 0""")
+    f = fork("""CREATE TABLE audit (id serial PRIMARY KEY, n serial); ALTER SEQUENCE audit_id_seq CACHE 2;
+                CREATE TABLE pgbench_branches (bid int PRIMARY KEY, bbalance int DEFAULT 0, filler char(84));
+                CREATE TABLE pgbench_tellers (tid int PRIMARY KEY, tbalance int DEFAULT 0, filler char(84));
+                CREATE TABLE pgbench_accounts (aid int PRIMARY KEY, abalance int DEFAULT 0, filler char(84));
+                CREATE TABLE pgbench_history (tid int, delta int);
+                INSERT INTO pgbench_branches VALUES (1); INSERT INTO pgbench_tellers SELECT generate_series(1, 10);
+                INSERT INTO pgbench_accounts SELECT generate_series(1, 1000)""")
     # The source changes the same rows as pgbench, but other columns. A second merge would duplicate the history row.
     f.change("""UPDATE pgbench_accounts SET filler = 'merged'; UPDATE pgbench_tellers SET filler = 'merged';
                 UPDATE pgbench_branches SET filler = 'merged'; INSERT INTO pgbench_history (tid, delta) VALUES (-1, 0);
@@ -51,7 +58,8 @@ def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_al
         try:
             wait_until(lambda: f.target.value("SELECT count(*) FROM pgbench_history"), what="pgbench to start")
             for step in itertools.count(1):
-                assert finish_job(start_job(f.job(), failpoints.env(merge_dies_at_step=step))) is None, step
+                ending = finish_job(start_job(f.job(), failpoints.env(merge_dies_at_step=step)))
+                assert ending is None or ending["result"]["outcome"] == "merged" and f.is_committed(), f"step {step}: {ending}"
                 is_committed = f.is_committed()
                 assert f.target.sql(state) == (merged if is_committed else unmerged), step
                 if is_committed:
@@ -66,6 +74,7 @@ def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_al
                                   (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)""")
     assert len(set(sums[0])) == 1
     assert not re.search("deadlock detected", f.target.server.log.read_text())
+    return ending is None
 
 
 def test_the_outcome_is_not_decided_while_the_backend_of_a_killed_job_can_still_commit(fork):
