@@ -235,9 +235,7 @@ def test_commands_distinguish_read_only_endpoints_from_primaries(cluster):
 
     main.stop()
     cluster.helium("control", "stop")
-    assert "'a_standby' is running" in cluster.expect_error("timeline", "restore", "main", "--lsn", first)
-    # While the control plane runs, the restore stops the standby itself, but not the static endpoint.
-    cluster.helium("control", "start")
+    # The command starts the control plane, which stops the standby, but not the static endpoint.
     assert "endpoint a_standby was stopped" in cluster.run("timeline", "restore", "main", "--lsn", first).stderr
     assert listed(cluster)["a_standby"]["status"] in ("stopped", "asleep")
     assert listed(cluster)["then"]["branch_name"] == "main_old_1"
