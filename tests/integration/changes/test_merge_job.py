@@ -338,14 +338,19 @@ def test_a_role_without_privileges_is_told_so(fork):
     f.blocked("permission", target=f.target.dsn + " user=reader")
 
 
-def test_rows_are_kept_when_a_new_type_changes_the_text_of_their_key(fork):
-    base = """CREATE TABLE t (at timestamp PRIMARY KEY, x int);
-              INSERT INTO t VALUES ('2020-01-01', 1), ('2020-01-02', 2), ('2020-01-03', 3)"""
+@pytest.mark.parametrize("columns", ["x int, at timestamp", "at timestamp, x int"])
+def test_rows_are_kept_when_a_new_type_changes_the_text_of_their_key(fork, columns):
+    base = f"""CREATE TABLE t ({columns}, PRIMARY KEY (at));
+              INSERT INTO t (at, x) VALUES ('2020-01-01', 1), ('2020-01-02', 2), ('2020-01-03', 3)"""
     retype = "ALTER TABLE t ALTER at TYPE timestamptz USING at AT TIME ZONE 'UTC';"
-    changes = "DELETE FROM t WHERE x = 3; INSERT INTO t VALUES ('2020-02-01', 4); UPDATE t SET x = 5 WHERE x = 2"
+    changes = "DELETE FROM t WHERE x = 3; INSERT INTO t (at, x) VALUES ('2020-02-01', 4); UPDATE t SET x = 5 WHERE x = 2"
     f = fork(base).change(retype + changes, "UPDATE t SET x = 0 WHERE x = 1")
     f.blocked("conflicts", **NEW_DATA)
-    f.merge(**f.migration(retype, with_rows=True))
+    options = f.migration(retype, with_rows=True)
+    if columns.endswith("x int"):  # PostgreSQL also writes the catalog rows of later columns, so x may have been converted.
+        assert "later column" in str(f.blocked("missed_rows", **options))
+        options["accept"] = ["missed_rows"]
+    f.merge(**options)
     assert f.target.sql("SELECT x FROM t ORDER BY at") == [(0,), (5,), (4,)]
 
 

@@ -203,7 +203,7 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                ? "Check that your SQL converts them. Helium can confirm that only for an ALTER COLUMN ... TYPE that gives the older rows their earlier values, if the column was not altered again."
            : input_.migration.empty()
                ? kUseMigration
-               : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts looks the same.",
+               : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts, or of a later column of its table, looks the same.",
        .object = names[0],
        .causes = causes});
 }
