@@ -50,11 +50,11 @@ def fork(merge_server, tmp_path):
 def start_job(job, env=None):
     process = subprocess.Popen([BIN / "helium_diff"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
                                env=os.environ | (env or {}))
-    wal, process.lines = _wal_by_diff_file.get(job.get("diff_file") or job.get("output")), []
+    wal, process.lines = _wal_by_diff_file.get(str(job.get("diff_file") or job.get("output"))), []
 
     def serve():
         with contextlib.suppress(BrokenPipeError), process.stdin:
-            print(json.dumps(job), file=process.stdin, flush=True)
+            print(json.dumps(job, default=str), file=process.stdin, flush=True)
             for line in process.stdout:
                 process.lines.append(line)
                 if line.startswith('{"request"'):
@@ -80,6 +80,10 @@ class StockWal:
     def __init__(self, server):
         self.server, self.origins, self.newest = server, {}, {}
         self.lsn = server.value("SELECT pg_current_wal_insert_lsn()::text")
+
+    def serve(self, diff_file):
+        """Answers the requests of the jobs that write or read this file."""
+        _wal_by_diff_file[str(diff_file)] = self
 
     def same_rows(self, request):
         start, self.lsn = self.lsn, self.server.value("SELECT pg_logical_emit_message(true, '', '')::text")
@@ -141,7 +145,7 @@ class Fork:
         self.base = self.target
         self.diff_file = directory / f"{self.target.name}.diff"
         self.report_file = directory / f"{self.target.name}.report"
-        _wal_by_diff_file[str(self.diff_file)] = StockWal(server)
+        StockWal(server).serve(self.diff_file)
         with server.connect() as connection:
             connection.execute("CREATE TEMPORARY TABLE marker ()")
             next_oid, next_xid = connection.execute(

@@ -3,15 +3,15 @@
 import difflib
 import itertools
 import json
-import os
 import re
 import subprocess
 
 import psycopg
 import pytest
 
+import merge_support
 from harness import failpoints
-from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
+from harness.cluster import PG_DISTRIB_DIR, free_port_block
 from harness.directories import cluster_directory
 from harness.stock_server import StockServer
 
@@ -25,7 +25,7 @@ def schema_server(request):
     """The ordinary role `app` owns the databases. It is a member of `team`, and `reader` is unrelated."""
     with cluster_directory() as path:
         server = StockServer(path / "data", free_port_block(), request.param, autovacuum="off",
-                             wal_level="logical", full_page_writes="off")
+                             wal_level="logical", full_page_writes="off", wal_keep_size="128MB")
         with server.initdb():
             server.sql('CREATE ROLE app LOGIN; CREATE ROLE team; CREATE ROLE reader; CREATE ROLE "Odd role"; GRANT team TO app')
             yield server
@@ -48,11 +48,7 @@ def states(schema_server, tmp_path):
 
 
 def run_job(env=None, **job):
-    output = subprocess.run([BIN / "helium_diff"], input=json.dumps(job, default=str), capture_output=True, text=True,
-                            env=os.environ | (env or {}))
-    line = json.loads(output.stdout.splitlines()[-1]) if output.stdout else {}
-    assert "result" in line, (output.returncode, line, output.stderr)
-    return line["result"]
+    return merge_support.run_job(job, env)
 
 
 class ScriptError(Exception):
@@ -123,6 +119,7 @@ class States:
                    f"GRANT CREATE ON DATABASE {self.a.name} TO team", user=server.user)
         self.a.run(sql)
         self.b = Database(server, self.a)
+        self.wal = merge_support.StockWal(server)
         with server.connect() as connection:
             connection.execute(f"GRANT CREATE ON DATABASE {self.b.name} TO team; CREATE TEMPORARY TABLE marker ()")
             next_oid, next_xid = connection.execute(
@@ -133,6 +130,7 @@ class States:
         """Returns the path of a diff file. `is_linear` tells that only one of the databases has changed."""
         blocks, path = self.directory / "blocks.json", self.directory / f"{next(_numbers)}.diff"
         blocks.write_text(json.dumps({"fork": self.fork and self.fork | {"is_linear": is_linear}, "all_blocks": True, "files": []}))
+        self.wal.serve(path)
         run_job(job="diff", a=old.dsn, b=new.dsn, full=True, changed_blocks=blocks, output=path,
                 env=failpoints.env(databases_are_copies=True), **options)
         return path

@@ -687,3 +687,14 @@ def test_an_undo_of_a_conversion_stops_only_if_its_migration_may_miss_rows(shop,
     result = run(shop, "undo", "transaction", xid, "--yes", "--migration", str(file), check=False)
     assert result.returncode == 0 if "is_safe" in case else "--accept missed-rows" in result.stderr, result.stderr
     assert rows(shop, "TABLE fee ORDER BY id") == expected
+
+
+@pytest.mark.long
+def test_rows_with_a_renamed_enum_value_are_not_taken_for_other_rows(shop):
+    shop.sql("""CREATE TYPE color AS ENUM ('red'); ALTER TABLE product ADD color color; UPDATE product SET color = 'red';
+                CREATE TABLE item (product int REFERENCES product)""")
+    dev = shop.child()
+    dev.sql("ALTER TYPE color RENAME VALUE 'red' TO 'pink'")
+    shop.sql("INSERT INTO item VALUES (1)")
+    merge(dev, shop)
+    assert rows(shop, "SELECT name, color FROM item JOIN product ON id = product") == [("a", "pink")]
