@@ -48,8 +48,11 @@ std::vector<HostPort> listed_proxies(const state::ClusterConfig& config) {
   std::vector<HostPort> proxies;
   if (!config.proxy.public_address.empty() || !client_address(config.proxy) || !needs_tls({listen.host, listen.port}))
     return proxies;
-  for (const state::NodeConfig& each : config.nodes)
-    if (each.has_role(state::NodeRole::kProxy)) proxies.push_back({each.host, listen.port});
+  for (const bool is_excluded : {false, true}) {
+    for (const state::NodeConfig& each : config.nodes)
+      if (each.has_role(state::NodeRole::kProxy) && each.is_excluded == is_excluded)
+        proxies.push_back({each.host, listen.port});
+  }
   return proxies.size() > 1 ? proxies : std::vector<HostPort>();
 }
 

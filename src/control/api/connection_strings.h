@@ -24,7 +24,7 @@ std::optional<HostPort> client_address(const state::ProxyConfig& proxy);
 bool needs_tls(const HostPort& address);
 
 // Returns the addresses of all proxies if there are several, and neither a domain nor `public_address` stands for them.
-// A string then lists them all, and has a timeout after which the driver tries the next.
+// A string then lists them all, and has a timeout after which the driver tries the next. Excluded nodes come last.
 std::vector<HostPort> listed_proxies(const state::ClusterConfig& config);
 
 struct ClientLogin {

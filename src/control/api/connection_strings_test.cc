@@ -61,6 +61,8 @@ TEST(ConnectionStrings, ListAllProxiesUnlessANameStandsForThem) {
   config.proxy.listen.host = "0.0.0.0";
   EXPECT_EQ(format_connection_uri(config.proxy, {"ep-a", "r", "p", "db", listed_proxies(config)}),
             "postgresql://r:p@a:4432,b:4432/db?sslmode=require&connect_timeout=10&options=endpoint%3Dep-a");
+  config.nodes[0].is_excluded = true;
+  EXPECT_EQ(listed_proxies(config), (std::vector<HostPort>{{"b", 4432}, {"a", 4432}}));
   config.proxy.public_address = "db.example";
   EXPECT_TRUE(listed_proxies(config).empty());
 }
