@@ -53,7 +53,8 @@ std::string describe_absent_copy(uint64_t id, WalCopy::State state) {
       fmt::format("replace it with 'helium admin safekeeper add' and 'helium admin safekeeper replace {} NEW_ID'", id);
   switch (state) {
     case WalCopy::State::kUnreachable:
-      return fmt::format("safekeeper {0} does not respond (start it with 'helium admin safekeeper start {0}')", id);
+      return fmt::format(
+          "safekeeper {0} does not respond (check its machine, and run 'helium admin safekeeper start {0}' there)", id);
     case WalCopy::State::kMissing: return fmt::format("safekeeper {} has lost its copy ({})", id, replace);
     case WalCopy::State::kDamaged: return fmt::format("the copy on safekeeper {} is damaged ({})", id, replace);
     case WalCopy::State::kNotReady: return fmt::format("the copy on safekeeper {} is not ready yet", id);
