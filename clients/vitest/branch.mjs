@@ -1,6 +1,7 @@
 // Creates temporary branches. This module does not import vitest, so that a global setup can use it.
 import { readFileSync } from 'node:fs';
 import { Project, connectionString } from './api.mjs';
+import { withOneHost } from './hosts.mjs';
 
 const { setInterval, clearInterval } = globalThis; // A test may replace the timers later.
 const RENEWALS_PER_TTL = 10;
@@ -54,7 +55,8 @@ export async function createBranch(parent = setting('HELIUM_BRANCH')) {
   };
   try {
     await project.waitFor(created);
-    return { id: created.branch.id, url: connectionString(created, setting('HELIUM_DATABASE')), delete: end };
+    const url = await withOneHost(connectionString(created, setting('HELIUM_DATABASE')));
+    return { id: created.branch.id, url, delete: end };
   } catch (error) {
     await end();
     throw error;

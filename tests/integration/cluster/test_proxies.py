@@ -10,6 +10,7 @@ import http.client
 import http.server
 import json
 import os
+import re
 import socket
 import ssl
 import struct
@@ -20,7 +21,7 @@ import urllib.parse
 import psycopg
 import pytest
 
-from harness.cluster import BIN, PG_BIN, wait_until
+from harness.cluster import BIN, PG_BIN, ROOT, wait_until
 from harness.control_plane import connect_when_ready
 from harness.directories import cluster_directory
 from harness.nodes import NodeCluster, virtual_hosts
@@ -176,6 +177,27 @@ def test_routes_reach_a_proxy_that_was_down_and_it_serves_without_the_control_pl
         assert [value_at(added, name, "TABLE t", pooled=name == "p") for name in "apq"] == [1, 1, 1]
     finally:
         cluster.helium("control", "start")
+
+
+@pytest.mark.long
+def test_a_new_string_and_the_vitest_package_avoid_a_lost_proxy(cluster, main):
+    def new_string():
+        return cluster.api("GET", f"{main.project}/connection_uri?database_name=neondb&role_name=neondb_owner")["uri"]
+
+    def choose_for_vitest(url):
+        script = f"import('{ROOT}/clients/vitest/hosts.mjs').then((module) => module.withOneHost('{url}')).then(console.log)"
+        return subprocess.run(["node", "-e", script], capture_output=True, text=True)
+
+    a, p, q = re.search("@(.*?)/", new_string())[1].split(",")
+    cluster.hosts["p"].crash()
+    try:
+        wait_until(lambda: f"@{a},{q},{p}/" in new_string(), 120, "the lost proxy to be listed last", 0.5)
+        lost, alive = (f"{host}:{port}" for host, port in (proxy_of(main, "p"), proxy_of(main, "q")))
+        assert choose_for_vitest(f"postgresql://r:p@{lost},{alive}/db?a=b,c").stdout == f"postgresql://r:p@{alive}/db?a=b,c\n"
+        assert "no proxy accepts" in choose_for_vitest(f"postgresql://r:p@{lost},{lost}/db").stderr
+    finally:
+        cluster.reboot(cluster.hosts["p"])
+    assert value_at(main, "p", "TABLE t") == 1
 
 
 def test_a_json_web_token_works_through_another_node(cluster, main, tmp_path):
