@@ -347,7 +347,8 @@ def test_rows_are_kept_when_a_new_type_changes_the_text_of_their_key(fork, colum
     f = fork(base).change(retype + changes, "UPDATE t SET x = 0 WHERE x = 1")
     f.blocked("conflicts", **NEW_DATA)
     options = f.migration(retype, with_rows=True)
-    if columns.endswith("x int"):  # PostgreSQL also writes the catalog rows of later columns, so x may have been converted.
+    # A server with the column option pg_attver also writes the catalog rows of later columns, so x may have been converted.
+    if columns.endswith("x int") and f.source.value("SELECT bool_or(attoptions::text ~ 'pg_attver') FROM pg_attribute"):
         assert "later column" in str(f.blocked("missed_rows", **options))
         options["accept"] = ["missed_rows"]
     f.merge(**options)

@@ -20,7 +20,9 @@ WRITES = """UPDATE account SET role = 'guest' WHERE id = 1; INSERT INTO account 
 
 
 def contents(database):
-    return sorted(line.rstrip(",") for line in database.dump("--exclude-schema=helium") if line and not line.startswith("--"))
+    # The value of pg_attver is the LSN at which PostgreSQL changed the column.
+    return sorted(re.sub(r"(?<=pg_attver=)\d+", "", line.rstrip(","))
+                  for line in database.dump("--exclude-schema=helium") if line and not line.startswith("--"))
 
 
 def in_new_york(database):
