@@ -1,5 +1,6 @@
 """Each node freezes and thaws its own endpoints (docs/protocols/freezing.md)."""
 
+import psycopg
 import pytest
 
 from harness import cgroups
@@ -37,7 +38,12 @@ def test_a_node_thaws_its_endpoint_unless_it_has_moved(cluster, cgroup):  # noqa
         assert listed(main)["node"] != "b"
     finally:
         cluster.network.heal()
-    assert value_at(main, "b", "TABLE t") == 2
+    try:
+        assert value_at(main, "b", "TABLE t") == 2
+    except psycopg.OperationalError as error:  # A proxy that notices its exclusion refuses the clients that wait at it.
+        assert "is not available" in str(error)
+        wait_until_settled(cluster)
+        assert value_at(main, "b", "TABLE t") == 2
     wait_until(lambda: not directory_on(main, "b").exists(), 90, "the end of the old compute")
 
     wait_until_settled(cluster)

@@ -50,6 +50,9 @@ def join_command(paths):
 
 def remove(cgroup):
     for top in directories(cgroup):
+        for state in top.rglob("freezer.state"):  # With cgroup v1, not even SIGKILL ends a frozen process.
+            with contextlib.suppress(OSError):
+                state.write_text("THAWED")
         for directory, _, _ in os.walk(top, topdown=False):
             with contextlib.suppress(OSError):  # A failed test may leave a process behind.
                 os.rmdir(directory)
