@@ -22,7 +22,6 @@
 #include "diff/merge/risks/dropped_tables.h"
 #include "diff/merge/risks/missed_rows.h"
 #include "diff/merge/risks/partial_effects.h"
-#include "diff/merge/risks/reverted_conversions.h"
 #include "diff/merge/risks/unmerged_changes.h"
 #include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/rows/serial_keys.h"
@@ -125,7 +124,7 @@ class MergeAttempt {
   RelationsBefore relations_;
   std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
   MigrationEffects migrated_;
-  SharedChanges shared_with_source_{input_.base_request_id}, shared_with_target_{input_.base_request_id};
+  SharedChanges shared_with_target_{input_.base_request_id};
   std::optional<KnownDdl> known_ddl_;  // from before the schema was first read
   std::optional<schema::SchemaMerge> schema_;
   DataMoves moves_;
@@ -266,15 +265,9 @@ Status MergeAttempt::run_own_migration() {
       session_.query("SELECT attrelid, attnum, xmin FROM pg_attribute t WHERE attrelid >= 16384 AND attnum > 0 AND " +
                      is_new));
   for (const Row& row : columns) xmins[{row.oid(0), row.number(1)}] = row.oid(2);
-  HELIUM_ASSIGN(ColumnVersions versions, input_.is_undo ? read_column_versions(session_) : ColumnVersions());
-  for (const auto& [column, xmin] : xmins) versions.erase(column);  // A later migration may have converted it again.
   origin_ = SqlOrigin::kMigration;
   HELIUM_ASSIGN(migrated_, migrate(session_, input_.migration, outcome_));
   origin_ = SqlOrigin::kMerge;
-  if (compares_rows && input_.is_undo) {
-    HELIUM_ASSIGN(Session * base, job_.base.session());
-    HELIUM_ASSIGN(shared_with_source_.reverted_conversions, find_reverted_conversions(session_, *base, versions));
-  }
   if (input_.migration_changes_schema && migrated_.changed_objects.empty()) {
     outcome_.problems.push_back({.kind = "already_migrated",
                                  .message = "the target already has all schema changes of the migration",
@@ -317,7 +310,7 @@ Status MergeAttempt::plan_schema() {
     if (job_.base.is_missed()) return request_base();
   }
   schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, shared_with_source_));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, {input_.base_request_id}));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",

@@ -658,16 +658,18 @@ def test_an_undo_of_a_transaction_takes_a_migration_and_an_undo_of_a_table_does_
     (file := tmp_path / "back.sql").write_text("ALTER TABLE fee ALTER amount TYPE int USING amount / 100")
     assert "--migration" not in run(shop, "undo", "table", "--help").stdout
     assert "without --table" in run(shop, "undo", "transaction", xid, "--table", "fee", "--yes", check=False).stderr
-    run(shop, "undo", "transaction", xid, "--yes", "--migration", str(file))
+    undo = ("undo", "transaction", xid, "--yes", "--migration", str(file))
+    assert "Only your SQL can convert them" in run(shop, *undo, check=False).stderr
+    run(shop, *undo, "--accept", "missed-rows")
     assert shop.sql("SELECT array_agg(amount ORDER BY id) FROM fee") == [2, 3]
 
 
 FEES = "CREATE TABLE fee (id int PRIMARY KEY, note text, amount int, tax int, unused text)"
 TO_CENTS, FROM_CENTS = "ALTER TABLE fee ALTER amount TYPE bigint USING amount * 100", "ALTER TABLE fee ALTER amount TYPE int USING amount / 100"
 UNDOS_OF_CONVERSIONS = {
-    "same type in partitions": {"table": FEES + " PARTITION BY LIST (id); CREATE TABLE part PARTITION OF fee DEFAULT",
-                                "mistake": TO_CENTS.replace("bigint", "int"), "is_safe": True},
-    "with other changes": {"mistake": TO_CENTS + "; UPDATE fee SET note = 'x'", "is_safe": True},
+    "only an undone row has a value": {"older": "0, 5", "mistake": TO_CENTS + "; INSERT INTO fee VALUES (9, 'c', 500, 1)",
+                                       "back": "ALTER TABLE fee ALTER amount TYPE int"},
+    "only older rows": {"back": "ALTER TABLE fee ALTER amount TYPE int; UPDATE fee SET amount = amount / 100 WHERE id = 1"},
     "wrong values": {"back": "ALTER TABLE fee ALTER amount TYPE int"},
     "no older value": {"older": "NULL, 5", "back": "ALTER TABLE fee ALTER amount TYPE int"},
     "forgotten column": {"mistake": TO_CENTS + ", ALTER tax TYPE int USING tax * 100"},
@@ -678,14 +680,14 @@ UNDOS_OF_CONVERSIONS = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("case", UNDOS_OF_CONVERSIONS.values(), ids=UNDOS_OF_CONVERSIONS)
-def test_an_undo_of_a_conversion_stops_only_if_its_migration_may_miss_rows(shop, tmp_path, case):
-    shop.sql(f"{case.get('table', FEES)}; INSERT INTO fee VALUES (1, 'a', {case.get('older', '2, 5')})")
+def test_an_undo_of_a_conversion_stops_if_its_migration_may_miss_rows(shop, tmp_path, case):
+    shop.sql(f"{FEES}; INSERT INTO fee VALUES (1, 'a', {case.get('older', '2, 5')})")
     xid = shop.sql("SELECT pg_current_xact_id()::text; " + case.get("mistake", TO_CENTS))
     shop.sql("INSERT INTO fee VALUES (2, 'b', 300, 100); " + case.get("later", ""))
     (file := tmp_path / "back.sql").write_text(case.get("back", FROM_CENTS))
-    expected = [(1, "a", 2, 5, None), (2, "b", 3, 100, None)] if "is_safe" in case else rows(shop, "TABLE fee ORDER BY id")
+    expected = rows(shop, "TABLE fee ORDER BY id")
     result = run(shop, "undo", "transaction", xid, "--yes", "--migration", str(file), check=False)
-    assert result.returncode == 0 if "is_safe" in case else "--accept missed-rows" in result.stderr, result.stderr
+    assert "--accept missed-rows" in result.stderr, result.stderr
     assert rows(shop, "TABLE fee ORDER BY id") == expected
 
 

@@ -43,10 +43,8 @@ struct SignFinder {
     if (is_column && !object.has("generated") && comparison.differs(id, "type") &&
         (object.dependencies.empty() || !comparison.has_same_dependencies(id)))
       signs.retyped_columns.insert(now);
-    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") && !is_shared_change(now)) {
-      signs.rewritten_columns[now] = side[now].detail("rewritten") == "yes" &&
-                                     !shared.reverted_conversions.contains({base[object.parent].oid, object.number});
-    }
+    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") && !is_shared_change(now))
+      signs.rewritten_columns[now] = side[now].detail("rewritten") == "yes";
     if (is_column && (signs.retyped_columns.contains(now) || comparison.differs(id, "not null")))
       note_change_of_table(now);
     if ((object.kind == Kind::kDefault || object.kind == Kind::kConstraint) && comparison.differs(id, "definition"))

@@ -28,17 +28,13 @@ struct MigrationSigns {
   }
 };
 
-using ColumnAddress = std::pair<uint32_t, int32_t>;  // the OID of its table, and its number
-
 // Why a column can have been altered in both the base and a side, without a conversion that only the side has.
 struct SharedChanges {
   std::string base_request_id;  // The merge that has taken the base. It has checked what its target had altered before.
-  // For a target on which this merge has just run its migration: the xmin that each column had before. It lists only
-  // the columns that were altered after the fork.
+  // For a target on which this merge has just run its migration: the xmin that each column had before, by the OID of
+  // its table and its number. It lists only the columns that were altered after the fork.
   // The source has no such record, so there any other value counts as a conversion.
-  std::optional<std::map<ColumnAddress, uint32_t>> xmins_before_migration{};
-  // For the source of an undo: the columns that the migration has converted back. Only other values count for them.
-  std::set<ColumnAddress> reverted_conversions{};
+  std::optional<std::map<std::pair<uint32_t, int32_t>, uint32_t>> xmins_before_migration{};
 };
 
 // `comparison` leads from the base to one side. If `selection` is null, all objects count.

@@ -199,8 +199,7 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                                                list_briefly(texts_), list_briefly(names)),
        .hint =
            input_.is_undo && input_.migration.empty() ? "Pass SQL that converts them back with --migration FILE."
-           : input_.is_undo
-               ? "Check that your SQL converts them. Helium can confirm that only for an ALTER COLUMN ... TYPE that gives the older rows their earlier values, if the column was not altered again."
+           : input_.is_undo ? "Only your SQL can convert them, and Helium cannot tell whether it does. Check that."
            : input_.migration.empty()
                ? kUseMigration
                : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts, or of a later column of its table, looks the same.",
