@@ -1,6 +1,7 @@
 #include "compute/agent/pages/first_catalogs.h"
 
 #include <cstdlib>
+#include <cstring>
 #include <set>
 
 #include "common/pg/constants.h"
@@ -37,6 +38,20 @@ constexpr uint32_t kSecretClearingCatalogs[] = {
 };
 constexpr uint32_t kTemplate1Database = 1;
 
+// Returns the relfilenode of a shared catalog. The map has a magic number, a count, and pairs of an OID and a
+// relfilenode (PostgreSQL 15, relmapper.c).
+uint32_t find_shared_relnode(const wire::BootstrapReply& bootstrap, uint32_t oid) {
+  for (const wire::BootstrapFile& file : bootstrap.files) {
+    if (file.path != "global/pg_filenode.map") continue;
+    uint32_t pair[2];
+    for (size_t offset = sizeof(pair); offset + sizeof(pair) <= file.content.size(); offset += sizeof(pair)) {
+      std::memcpy(pair, file.content.data() + offset, sizeof(pair));
+      if (pair[0] == oid) return pair[1];
+    }
+  }
+  return oid;
+}
+
 }  // namespace
 
 std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap, bool will_clear_secrets) {
@@ -46,7 +61,8 @@ std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstra
     if (dir.starts_with(kBase))
       databases.insert(static_cast<uint32_t>(std::strtoul(dir.c_str() + kBase.size(), nullptr, 10)));
   std::vector<vfs::RelationId> catalogs;
-  for (const uint32_t relnode : kFirstSharedCatalogs) catalogs.push_back({0, pg::kGlobalTablespace, relnode});
+  for (const uint32_t oid : kFirstSharedCatalogs)
+    catalogs.push_back({0, pg::kGlobalTablespace, find_shared_relnode(bootstrap, oid)});
   const auto add = [&](uint32_t database, const auto& relnodes) {
     for (const uint32_t relnode : relnodes) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };

@@ -1,7 +1,7 @@
 // Lists the catalogs that the first sessions of a new PostgreSQL would otherwise fetch one block at a time. The cache
 // fetches them all at once while PostgreSQL starts. This code does no I/O.
 //
-// The catalogs are identified by the relfilenodes that initdb assigns, so a catalog that was rewritten since is not
+// A database's catalogs are identified by the relfilenodes that initdb assigns, so one that was rewritten since is not
 // prefetched. Large catalogs of which a session reads little (pg_proc, pg_depend, …) are left out, because they would
 // slow the start down.
 // Source: PostgreSQL 15 catalog headers, and traces of the files opened by a login, the agent's role lookup and a
