@@ -316,3 +316,11 @@ def test_clearing_that_fails_after_its_update_is_finished_by_the_next(cluster):
     before = endpoint.value(files)
     clear_secrets(endpoint)
     assert endpoint.value(files) == before
+
+
+@pytest.mark.long
+def test_a_project_that_defers_cleanup_can_be_copied(api):
+    parent = api.project(pg_version=15, default_endpoint_settings={"pg_settings": {"vacuum_defer_cleanup_age": "100"}})
+    assert parent.sql("SHOW vacuum_defer_cleanup_age") == "100"
+    api("PATCH", parent.path, {"branch": {"protected": True}})
+    assert parent.child().sql("SHOW vacuum_defer_cleanup_age") == "0"

@@ -93,6 +93,7 @@ Result<json> inherited_fields(const state::Cluster& cluster, const Endpoint& end
     fields["adoption"] = {{"is_cutover", catalog.adoption.is_cutover},
                           {"needs_reindex", catalog.adoption.needs_reindex}};
   if (catalog.clears_secrets && endpoint.is_primary()) fields["will_clear_secrets"] = true;
+  if (catalog.clears_secrets) effective.erase("vacuum_defer_cleanup_age");  // It would preserve the old row versions.
   const bool blocks_connections =
       is_target ||
       (catalog.blocks_connections && (catalog.is_restricted || effective["helium.outgoing_connections"] != "on"));
