@@ -357,6 +357,24 @@ void MembershipChange::request_from_all(std::vector<Request>& out, const Message
   }
 }
 
+// A member that has missed the end of the last change can no longer accept it after a higher promise. If the removed
+// member and one other are gone, no generation would then ever have a quorum. So this first finds the newest membership
+// at a quorum, and forwards it to each member that may lack it.
+void MembershipChange::add_prepare_requests(std::vector<Request>& out) const {
+  const wire::Membership* current = newest();
+  if (current == nullptr || !is_quorum(*current, replied([](const auto&) { return true; })))
+    return request_from_all(out, GetState{});
+  request_from_all(out, wire::PrepareRequest{ballot_, config_.id});
+  if (current->previous.empty()) return;
+  const auto ready = replied([&](const auto& reply) {
+    return reply.membership == *current || reply.promised_generation > current->generation;
+  });
+  for (Request& request : out) {
+    if (wire::is_member(*current, request.to.id) && !ready.contains(request.to.id))
+      request.message = wire::AcceptRequest{*current, {}};
+  }
+}
+
 void MembershipChange::add_accept_requests(std::vector<Request>& out) const {
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
   if (must_create()) {
@@ -416,7 +434,7 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
   std::vector<Request> out;
   switch (state_) {
     case State::kDiscovering: request_from_all(out, GetState{}); break;
-    case State::kPreparing: request_from_all(out, wire::PrepareRequest{ballot_, config_.id}); break;
+    case State::kPreparing: add_prepare_requests(out); break;
     case State::kCreating:
     case State::kAccepting: add_accept_requests(out); break;
     case State::kFilling: add_fill_requests(out); break;

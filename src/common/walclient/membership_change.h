@@ -127,6 +127,7 @@ class MembershipChange {
   wire::Membership next(const wire::Membership& current) const;
 
   void request_from_all(std::vector<Request>& out, const Message& message) const;
+  void add_prepare_requests(std::vector<Request>& out) const;
   void add_accept_requests(std::vector<Request>& out) const;
   void add_fill_requests(std::vector<Request>& out) const;
 

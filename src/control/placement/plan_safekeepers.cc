@@ -134,7 +134,7 @@ class SafekeeperPlanner {
       if (member.copy == Copy::kNotCreated && sites_.is_up(member.id))
         add(timeline, {.kind = Kind::kCreateCopy, .to = member.id});
     }
-    // A later change may need a former member until all members know that it has left (docs/protocols/membership.md).
+    // A later change may need a former member while a member is absent (docs/protocols/membership.md).
     for (const uint64_t id : timeline.stale_copies) {
       if (sites_.is_up(id) && are_present(timeline, 0)) add(timeline, {.kind = Kind::kRemoveCopy, .from = id});
     }

@@ -300,6 +300,28 @@ TEST(MembershipChange, RemovedMemberIsDeletedOnlyWhenAllMembersKnow) {
 // An interrupted membership change made the new member promise a higher generation than that of the current joint (old
 // plus new) membership. The next run of the change must propose an even higher generation, or the new member would
 // refuse it.
+TEST(MembershipChange, AMemberThatMissedTheLastChangeCountsAfterTheLossOfAnother) {
+  for (const uint64_t slow : {0, 1, 4}) {
+    World world;
+    MembershipChange first(replace(1, 3, 4));
+    ASSERT_EQ(world.run_until(first, State::kFilling), State::kFilling);
+    ASSERT_EQ(world.run_until(first, State::kAccepting), State::kAccepting);
+    world.down = {1};
+    ASSERT_EQ(world.run(first), State::kDone);
+    world.lose_disk(3);
+    world.lose_disk(2);
+
+    MembershipChange::Config config = replace(2, 2, 5);
+    config.known = member_list({1, 2, 4});
+    MembershipChange second(config);
+    world.down = {slow};
+    world.run(second, 3);
+    world.down.clear();
+    EXPECT_EQ(world.run(second), State::kDone) << "slow: " << slow << "; " << second.describe_status();
+    world.check_chain();
+  }
+}
+
 TEST(MembershipChange, NewMemberWithAHigherPromiseIsStillFilled) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
@@ -475,6 +497,8 @@ TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
   };
   plant(4, {5, member_list({1, 2, 4}), {}, member_list({1, 2, 3})});
   plant(3, {6, member_list({1, 2, 3}), {}, member_list({1, 2, 4})});
+  // Generation 6 needed the promises of 1 and 2. A third run has raised them, so neither membership can be forwarded.
+  for (const uint64_t id : {1, 2}) world.at(id).install(*world.at(id).on_prepare({7, ChangerId{{9}}}).persist);
 
   world.down = {2, 3};
   MembershipChange forward(replace(2, 3, 4));
