@@ -75,7 +75,7 @@ def finish_job(process):
 class StockWal:
     """Stands in for the pageserver's route same_rows, by reading the updates from pg_waldump."""
 
-    UPDATE = re.compile(r"tx: +(\d+),.*UPDATE.*?off:? (\d+).*new.off:? (\d+).*?blkref #0: rel \d+/(\d+)/(\d+) blk (\d+)(?:.*#1.* blk (\d+))?")
+    UPDATE = re.compile(r"tx: +(\d+),.*UPDATE.*?off:? (\d+).*new.off:? (\d+).*?blkref #0: rel \d+/(\d+)/(\d+) blk (\d+)(?:.*#1: rel \S+ blk (\d+))?")
 
     def __init__(self, server):
         self.server, self.origins, self.newest = server, {}, {}
