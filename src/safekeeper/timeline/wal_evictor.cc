@@ -46,6 +46,7 @@ Status WalEvictor::evict() {
   const Lsn flush_lsn = closed.flush_lsn;
   HELIUM_TRY(check_in_store(segment_begin(closed.local_start_lsn), segment_begin(flush_lsn)));
   std::string partial_name;
+  Status written;
   if (flush_lsn != closed.start_lsn && pg::wal_segment_offset(flush_lsn) != 0) {
     Bytes content(pg::wal_segment_offset(flush_lsn));
     HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
@@ -57,7 +58,7 @@ Status WalEvictor::evict() {
                                   .crc = crc32c(content),
                                   .safekeeper_id = safekeeper_id};
     partial_name = to_string(name);
-    HELIUM_TRY(context_.disk().replace_file(wal_.compressed_partial_path(partial_name), compress_wal(content)));
+    written = context_.disk().replace_file(wal_.compressed_partial_path(partial_name), compress_wal(content));
   }
   const MutexLock write_lock(wal_.write_mutex);
   HELIUM_TRY(state_.check_running());
@@ -65,6 +66,7 @@ Status WalEvictor::evict() {
   // file matches its WAL. Otherwise a later eviction removes the file.
   const TimelineView current = state_.view();
   if (wal_.storage() || current.flush_lsn != flush_lsn || current.log_term != closed.log_term) return {};
+  HELIUM_TRY(written);  // Only now is it an error, because a deletion or a reopening removes the temporary file.
   return finish_eviction(partial_name);
 }
 
