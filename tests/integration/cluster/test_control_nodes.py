@@ -1,6 +1,7 @@
 """Tests a control plane on three nodes: etcd, the leader's election, and forwarding (docs/formats/etcd.md)."""
 
 import contextlib
+import fcntl
 import json
 import re
 import signal
@@ -55,11 +56,12 @@ def signal_control(host, number):
 
 
 def stop_control_between_commits(host):
-    """Stops helium_control and returns true, unless it is writing to control.db."""
+    """Stops helium_control and returns true, unless it holds the cluster lock or is writing to control.db."""
     signal_control(host, signal.SIGSTOP)
     wait_until(lambda: set(host.run("sh", "-c", "ps -Lo state= $(cat .helium/control.pid)").stdout.split()) == {"T"}, 60, "all threads to stop")
     with contextlib.closing(sqlite3.connect(host.disk / ".helium/control.db", timeout=0)) as state:
-        with contextlib.suppress(sqlite3.OperationalError):
+        with contextlib.suppress(sqlite3.OperationalError, BlockingIOError), open(host.disk / ".helium/lock", "a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             state.execute("BEGIN IMMEDIATE")
             return True
     signal_control(host, signal.SIGCONT)
