@@ -408,7 +408,8 @@ Result<pid_t> Compute::start_postgres(HeldPostgres& postgres) {
     return fail(ErrorCode::kCanceled, "the compute is stopping");
   };
   const PostgresCommand command = current_run()->command(base_command());
-  if (current_run()->needs_adoption()) HELIUM_TRY(create_admin_role(command, wait_for_exit));
+  if (current_run()->needs_adoption())
+    HELIUM_TRY(create_admin_role(command, !spec().adoption->is_cutover, wait_for_exit));
   return postgres.release(command);
 }
 

@@ -97,7 +97,7 @@ struct EndpointSpec {
   std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
   std::vector<std::string> extensions;          // The extensions that PostgreSQL treats as trusted.
   OwnerRights owner_rights;
-  bool will_clear_secrets = false;  // It only makes the cache prefetch more catalogs.
+  bool will_clear_secrets = false;  // The cache prefetches more catalogs, and the owners' rights wait for that step.
   std::optional<Adoption> adoption;
   std::string egress = "none";  // The policy for a sandbox (common/sandbox/egress.h).
 };

@@ -14,6 +14,7 @@ from harness.cluster import PG_BIN, PG_DISTRIB_DIR, PG_VERSION, http, wait_until
 from harness.console import operator_console
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
+from harness.leaked_verifiers import VERIFIERS, current_wal_segment, leaked_secrets
 from harness.proxy_support import Refused
 
 MARKER = "s3cr3t"
@@ -134,25 +135,33 @@ def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
 
 
 @pytest.mark.long
-def test_replication_from_a_copy_shows_no_old_row_versions(api_of_each_mode, tmp_path):  # noqa: F811
+def test_replication_from_a_copy_shows_no_old_row_versions(api_of_each_mode):  # noqa: F811
     api, parent = api_of_each_mode, api_of_each_mode.project(pg_version=PG_VERSION)
     # The roles fill pages of pg_authid, so that their demotion writes whole rows to the WAL.
     roles = "".join(f"CREATE ROLE r{n} CREATEROLE PASSWORD 'md5{'ab' * 16}';" for n in range(100))
     as_admin(parent, f"""CREATE USER standby REPLICATION PASSWORD 'old'; {roles}
                          ALTER DATABASE neondb SET app.secret = '{MARKER}'; ALTER DATABASE neondb RESET app.secret""")
-    secrets = [MARKER, *parent.sql("SELECT array_agg(DISTINCT rolpassword) FROM pg_authid WHERE rolpassword <> '' AND oid <> 10")]
+    secrets = [MARKER, *parent.sql(VERIFIERS)]
     key = api.cluster.key("agent", "--project", parent.project_id, "--branches-of", "main")
     copy = Branch(key, key("POST", parent.project + "/branches", {"endpoints": [{"type": "read_write"}]}))
     assert copy.sql("SHOW is_superuser") == "off"
     password = key("POST", copy.path + "/roles/standby/reset_password")["role"]["password"]
     uri = copy.uri.replace(f"neondb_owner:{copy.password}", f"standby:{password}")
-    end = copy.sql("SELECT (pg_current_wal_flush_lsn() - 1)::text")
-    subprocess.run([PG_BIN / "pg_receivewal", "-d", uri, "-D", tmp_path, "--no-loop", "--no-sync", "--endpos", end], check=True)
-    contents = {"WAL": b"".join(path.read_bytes() for path in tmp_path.iterdir()),
-                "backup": subprocess.check_output([PG_BIN / "pg_basebackup", "-d", uri, "-D-", "-Ft", "-Xnone", "-cfast"])}
-    own_verifier = copy.sql("SELECT rolpassword FROM pg_authid WHERE rolname = 'standby'")
-    assert [name for name, content in contents.items() if own_verifier[-40:].encode() in content] == list(contents)
-    assert [(name, each) for name, content in contents.items() for each in secrets if each[-40:].encode() in content] == []
+    assert leaked_secrets(copy, current_wal_segment(uri), secrets) == []
+    assert leaked_secrets(copy, subprocess.check_output([PG_BIN / "pg_basebackup", "-d", uri, "-D-", "-Ft", "-Xnone", "-cfast"]), secrets) == []
+
+
+@pytest.mark.long
+def test_owners_who_get_new_rights_on_a_copy_leave_no_verifiers_in_its_wal(api_of_each_mode):  # noqa: F811
+    api, parent = api_of_each_mode, api_of_each_mode.project(pg_version=PG_VERSION)
+    as_admin(parent, "".join(f"CREATE ROLE r{n} IN ROLE helium_owner PASSWORD 'md5{'ab' * 16}';" for n in range(100)))
+    secrets = parent.sql(VERIFIERS)
+    api("POST", parent.endpoint + "/suspend")
+    api("PATCH", parent.project, {"project": {"settings": {"enable_logical_replication": True}}})
+    key = api.cluster.key("agent", "--project", parent.project_id, "--branches-of", "main")
+    copy = Branch(key, key("POST", parent.project + "/branches", {"endpoints": [{"type": "read_write"}]}))
+    assert leaked_secrets(copy, current_wal_segment(copy.uri), secrets) == []
+    assert copy.sql("SELECT pg_replication_origin_create('mine')") == 1
 
 
 def test_a_reader_of_a_protected_branch_cannot_read_its_secrets(production):

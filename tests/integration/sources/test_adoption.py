@@ -11,6 +11,7 @@ import pytest
 
 from harness.cluster import PG_DISTRIB_DIR, ROOT, wait_until
 from harness.control_plane import Branch
+from harness.leaked_verifiers import VERIFIERS, current_wal_segment, leaked_secrets
 from harness.sources import Followed, own_api, servers  # noqa: F401
 from harness.stock_server import each_version_only_15_by_default
 
@@ -250,3 +251,13 @@ def test_a_branch_whose_adoption_fails_admits_nobody(own_api, servers):
     for _ in range(2):
         result = main.cluster.run("psql", "--tenant-id", main.project_id, "dev", "-c", "SELECT", check=False)
         assert result.returncode != 0 and 'could not create unique index "broken"' in result.stderr
+
+
+@pytest.mark.long
+def test_replication_from_a_branch_shows_no_verifier_of_production(own_api, servers):
+    server = production(servers)
+    server.sql("".join(f"CREATE ROLE r{n} SUPERUSER PASSWORD 'md5{'ab' * 16}';" for n in range(100)))
+    main = Followed.add(own_api, server.url())
+    own_api("PATCH", main.project, {"project": {"settings": {"enable_logical_replication": True}}})
+    child = main.child()
+    assert leaked_secrets(child, current_wal_segment(child.uri), server.value(VERIFIERS)) == []

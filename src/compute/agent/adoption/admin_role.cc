@@ -23,7 +23,9 @@ constexpr const char* kSingleUserSettings[] = {"exit_on_error=on",
 
 // The script is one transaction. {0} is the OID of the successor, and {1} is the prefix for reserved names. The
 // successor begins as a superuser, so that the second step treats it like the source's other superusers.
+// If {2} is true, the passwords go first, because any other change of a role can copy its verifier to the WAL.
 constexpr const char* kCreateAdminRole = R"(
+  UPDATE pg_authid SET rolpassword = NULL WHERE {2} AND rolpassword <> '' AND NOT EXISTS (SELECT FROM pg_authid WHERE oid = {0});
   UPDATE pg_authid SET rolname = CASE WHEN to_regrole(quote_ident('{1}' || rolname)) IS NULL THEN '{1}' || rolname
                                       ELSE concat('{1}', oid, '_', rolname) END
     WHERE rolname = 'cloud_admin' AND oid <> 10
@@ -43,8 +45,10 @@ constexpr const char* kCreateAdminRole = R"(
 
 }  // namespace
 
-Status create_admin_role(const PostgresCommand& server, const std::function<Result<int>(pid_t)>& wait) {
-  const std::string text = fmt::format(kCreateAdminRole, wire::kSuccessorOid, wire::kRenamedRolePrefix);
+Status create_admin_role(const PostgresCommand& server, bool removes_passwords,
+                         const std::function<Result<int>(pid_t)>& wait) {
+  const std::string text =
+      fmt::format(kCreateAdminRole, wire::kSuccessorOid, wire::kRenamedRolePrefix, removes_passwords);
   for (const char* database : {"postgres", "template1"}) {  // The source may have dropped one of them.
     const Fd script(::memfd_create("adoption", MFD_CLOEXEC));
     if (!script) return fail_errno("create an in-memory file", errno);

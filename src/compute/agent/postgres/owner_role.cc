@@ -178,6 +178,12 @@ Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec) {
   return {};
 }
 
+Status apply_rights_at_start(PgConnection& connection, const EndpointSpec& spec) {
+  if (!spec.owner_rights.applies_at_start) return {};
+  HELIUM_TRY(apply_owner_rights(connection, spec));
+  return apply_origin_rights(connection, spec);
+}
+
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name) {
   HELIUM_TRY(run_returned_statements(
       connection, fmt::format("SELECT format('GRANT helium_owner TO %I WITH ADMIN OPTION', {})", name)));

@@ -36,4 +36,7 @@ Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec);
 // transaction that creates the role.
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name);
 
+// Calls apply_owner_rights() and apply_origin_rights(), unless the branch has only the operator's roles.
+Status apply_rights_at_start(PgConnection& connection, const EndpointSpec& spec);
+
 }  // namespace helium::agent

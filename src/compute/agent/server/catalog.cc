@@ -194,6 +194,7 @@ class CatalogChange {
   }
   Status clear_passwords() {
     HELIUM_TRY(run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'"));
+    if (spec_.will_clear_secrets) HELIUM_TRY(apply_rights_at_start(connection_, spec_));
     // The inherited statistics have the parent's statement texts, with their comments. The function is declared here,
     // because the extension need not exist in this database.
     HELIUM_ASSIGN(const bool has_statements, has_rows("pg_settings WHERE name = 'pg_stat_statements.max'"));
@@ -409,7 +410,7 @@ Status change_catalog(const EndpointSpec& spec, PgConnection& connection, std::s
       const auto is_set_to = [&](std::string_view value) {
         return std::ranges::count(settings, std::vector{fmt::format("{}={}", setting, value)}) > 0;
       };
-      if (is_set_to(id)) return {};
+      if (is_set_to(id)) return spec.will_clear_secrets ? apply_rights_at_start(connection, spec) : Status();
       if (is_set_to(kTemplateFirstStart)) HELIUM_TRY(adopt_template(spec, connection, body.at("changes")));
     }
     for (const nlohmann::json& change : body.at("changes")) HELIUM_TRY(CatalogChange(spec, connection, change).apply());
