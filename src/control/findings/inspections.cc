@@ -89,6 +89,19 @@ void inspect_timeline_lists(const state::Cluster& cluster, Findings& findings) {
   for (const std::string& message : unmatched) findings.add("state_mismatch", message);
 }
 
+// A shard that is moving can be read at either of its two pageservers.
+bool are_all_shards_served(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
+  return std::ranges::all_of(tenant.shard_ids(), [&](const ShardId& id) {
+    const auto serves = [&](uint64_t pageserver) {
+      return clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(id) + "/timeline", nullptr,
+                                      std::chrono::seconds(2))
+          .has_value();
+    };
+    const state::ShardConfig& shard = tenant.shards[id.number];
+    return serves(shard.pageserver) || (shard.moving_to && serves(*shard.moving_to));
+  });
+}
+
 void inspect_project(const state::Cluster& cluster, const state::TenantConfig& tenant,
                      const clients::StorageHealth& storage, Findings& findings) {
   const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
@@ -165,9 +178,12 @@ void inspect_projects(const state::Cluster& cluster, const clients::StorageHealt
               [&] { inspect_endpoint(cluster, each, findings); });
   }
   for (const auto& [id, problem] : clients::find_tenant_problems(config)) {
-    if (problem.state != "detached")
-      findings.add("project_broken", fmt::format("tenant {} is {}: {}", to_string(id), problem.state, problem.reason))
-          .project_id = to_string(id);
+    if (problem.state == "detached") continue;
+    const bool is_harmless = problem.state == "moving" && are_all_shards_served(config, *config.find_tenant(id));
+    findings
+        .add(is_harmless ? KindId("unfinished_change") : KindId("project_broken"),
+             fmt::format("tenant {} is {}: {}", to_string(id), problem.state, problem.reason))
+        .project_id = to_string(id);
   }
   if (scope == Scope::kEverything) inspect_timeline_lists(cluster, findings);
   for (const state::TenantConfig& each : config.tenants) {

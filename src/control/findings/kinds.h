@@ -76,7 +76,7 @@ inline constexpr Kind kKinds[] = {
     {"unneeded_object_damaged", Level::kWarning, "A restore of the latest state still works."},
     {"backup_unverified", Level::kWarning, "Nobody knows whether a restore works."},
     {"unused_history_conflict", Level::kWarning, "An endpoint could not start on this branch."},
-    {"unfinished_change", Level::kWarning, "An upgrade, a restore or a change of keys is incomplete."},
+    {"unfinished_change", Level::kWarning, "An upgrade, a restore, a move or a change of keys is incomplete."},
     {"source_lags", Level::kWarning, "New branches of the source have old data."},
     {"source_notice", Level::kWarning, "The source or its branches may need attention."},
     {"endpoint_notice", Level::kWarning, "The endpoint may not work as it was configured."},

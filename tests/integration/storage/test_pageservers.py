@@ -5,6 +5,7 @@ If a tenant has two owners, the older one cannot change anything.
 
 import concurrent.futures
 import itertools
+import json
 import os
 import signal
 import socket
@@ -141,6 +142,18 @@ def test_an_attach_that_arrives_after_its_move_was_canceled_is_undone(two):
     two.start()
     two.check_only_at(1)
     two.branch("kid")
+
+
+@pytest.mark.long
+def test_a_move_is_critical_only_if_no_pageserver_serves_the_tenant(two):
+    def findings():
+        return [each["id"] for each in json.loads(two.run("doctor", "--json", check=False).stdout)["findings"] if "is moving" in str(each)]
+
+    two.interrupt_move(2, once=lambda: two.states(2))
+    assert findings() == ["unfinished_change"]
+    two.kill("ps1")
+    two.kill("ps2")
+    assert findings() == ["project_broken"]
 
 
 def test_a_tenant_that_is_deleted_during_a_move_leaves_both_disks(two):
