@@ -32,7 +32,7 @@ Status WalEvictor::check_in_store(Lsn from, Lsn to) const {
 
 Status WalEvictor::evict() {
   CHECK(context_.archive);
-  const uint64_t safekeeper_id = context_.constants.safekeeper_id;
+  const uint64_t safekeeper_id = context_.constants.safekeeper_id, epoch = wal_.files_epoch();
   TimelineView closed;
   {
     const MutexLock write_lock(wal_.write_mutex);
@@ -66,6 +66,7 @@ Status WalEvictor::evict() {
   // file matches its WAL. Otherwise a later eviction removes the file.
   const TimelineView current = state_.view();
   if (wal_.storage() || current.flush_lsn != flush_lsn || current.log_term != closed.log_term) return {};
+  if (wal_.files_epoch() != epoch) return {};  // After another eviction, a reopening may have removed the file.
   HELIUM_TRY(written);  // Only now is it an error, because a deletion or a reopening removes the temporary file.
   return finish_eviction(partial_name);
 }
