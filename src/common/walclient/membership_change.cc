@@ -127,7 +127,7 @@ std::vector<uint64_t> MembershipChange::added_members(const wire::Membership& jo
 
 wire::Membership MembershipChange::next(const wire::Membership& current) const {
   wire::Membership after{.generation = ballot_, .members = current.members, .new_members = {}, .previous = {}};
-  const bool is_waiting = !config_.abort && (current.is_joint() ? !is_filled(current) : is_goal(current));
+  const bool is_waiting = current.is_joint() ? !config_.abort && !is_filled(current) : is_goal(current);
   if (!is_in_force(current) || is_waiting) {
     // Propose the same members again under the new generation. There are two reasons. Either only a minority has
     // accepted the current membership, so the next step must not rely on it yet. Or a member has promised a higher
@@ -191,11 +191,15 @@ void MembershipChange::advance_from(const wire::Membership& current) {
     if (is_finished()) return;
   }
   if (in_force && is_goal(current)) {
-    if (!config_.abort && is_blocked_by_promise(current)) return prepare(current);
+    if (is_blocked_by_promise(current)) return prepare(current);
     const auto needs_cleanup = [&](const wire::Member& member) {
       return replies_.contains(member.id) && !deleted_.contains(member.id) && !wire::is_member(current, member.id);
     };
-    const bool is_clean = config_.abort || std::ranges::none_of(current.previous, needs_cleanup);
+    const auto is_outdated = [&](const wire::Member& member) {
+      return replies_.contains(member.id) && replies_.at(member.id).membership != current;
+    };
+    const bool is_clean = config_.abort ? std::ranges::none_of(current.members, is_outdated)
+                                        : std::ranges::none_of(current.previous, needs_cleanup);
     state_ = is_clean || ++cleaning_rounds_ > kCleaningRoundsMax ? State::kDone : State::kCleaning;
     return;
   }
@@ -449,7 +453,7 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
       for (const auto& [id, member] : contacts_) {
         if (wire::is_member(current, id)) {
           if (!up_to_date.contains(id)) out.push_back({member, wire::AcceptRequest{current, {}}});
-        } else if (all_up_to_date && wire::is_in(current.previous, id) && replies_.contains(id) &&
+        } else if (!config_.abort && all_up_to_date && wire::is_in(current.previous, id) && replies_.contains(id) &&
                    !deleted_.contains(id)) {
           out.push_back({member, Delete{current.generation}});
         }
@@ -484,7 +488,7 @@ std::string to_string(MembershipChange::State state) {
     case MembershipChange::State::kCreating: return "creating the timeline on the new member";
     case MembershipChange::State::kAccepting: return "changing the membership";
     case MembershipChange::State::kFilling: return "copying WAL to the new member";
-    case MembershipChange::State::kCleaning: return "deleting the timeline from the removed member";
+    case MembershipChange::State::kCleaning: return "finishing the change at all safekeepers";
     case MembershipChange::State::kDone: return "done";
     case MembershipChange::State::kFailed: return "failed";
   }

@@ -22,6 +22,8 @@ SafekeeperListing::Entry decode_listed_timeline(const nlohmann::json& listed) {
   entry.remote_consistent_lsn = lsn("remote_consistent_lsn");
   entry.generation = static_cast<uint32_t>(number("generation"));
   entry.is_joint = listed.value("is_joint", false);
+  // Only a joint membership can end the filling state, so this copy would never count (docs/protocols/membership.md).
+  if (entry.copy.state == kNotReady && !entry.is_joint) entry.copy.state = kDamaged;
   return entry;
 }
 

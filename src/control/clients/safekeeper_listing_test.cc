@@ -10,6 +10,18 @@
 namespace helium::clients {
 namespace {
 
+TEST(SafekeeperListing, AMemberThatIsStillFillingAfterItsChangeIsDamaged) {
+  nlohmann::json response;
+  std::ifstream(source_path("tests/compat/timeline_listing_v2.txt")) >> response;
+  for (const bool is_joint : {true, false}) {
+    response["timelines"][0].update({{"filling", true}, {"is_joint", is_joint}});
+    SafekeeperListing listing;
+    ASSERT_TRUE(listing.apply(response));
+    EXPECT_EQ(listing.timelines.begin()->second.copy.state,
+              is_joint ? WalCopy::State::kNotReady : WalCopy::State::kDamaged);
+  }
+}
+
 TEST(SafekeeperListing, FollowsTheGoldenResponses) {
   std::ifstream golden(source_path("tests/compat/timeline_listing_v2.txt"));
   nlohmann::json complete, changes;

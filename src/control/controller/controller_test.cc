@@ -87,6 +87,18 @@ TEST(Surveyor, AMemberIsBehindIfItLacksWhatWasCommittedAtThePreviousSurvey) {
   EXPECT_THAT(surveyor.update(config, {}, std::nullopt, responding)->at(id).members_behind, ElementsAre(3));
 }
 
+TEST(Surveyor, FindsAMemberWithAnOlderGeneration) {
+  state::ClusterConfig config = four_nodes();
+  const TenantTimelineId id = add_timeline(config, {1, 2, 3});
+  config.find_timeline(id)->generation = 3;
+  for (const uint32_t generation : {0, 2, 3}) {  // A timeline that is still loading has none.
+    clients::SafekeeperListing listing;
+    listing.timelines[id].generation = generation;
+    const Survey survey = *Surveyor().update(config, {}, std::nullopt, {{1, &listing}});
+    EXPECT_EQ(build_view(config, {}, {}, survey, {}).timelines[0].has_outdated_member, generation == 2);
+  }
+}
+
 TEST(Surveyor, AgreesWithANewOneAfterAnyChangesAndKeepsItsResultWithoutThem) {
   using enum clients::WalCopy::State;
   std::mt19937 random(1);

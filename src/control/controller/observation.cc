@@ -26,6 +26,7 @@ placement::TimelineView view_timeline(const TenantTimelineId& id, const state::T
   placement::TimelineView view{.id = id,
                                .is_being_created = timeline.creation.has_value(),
                                .has_other_membership = found.has_other_membership,
+                               .has_outdated_member = found.has_outdated_member,
                                .in_progress = move_in_progress(records, id)};
   for (const uint64_t member : timeline.members) {
     const Copy copy = found.copies.contains(member) ? found.copies.at(member) : Copy::kUnknown;

@@ -17,7 +17,7 @@ struct TimelineSurvey {
   uint32_t generation = 0;
   std::map<uint64_t, placement::MemberView::Copy> copies{};  // By member. A member that did not respond is left out.
   std::map<uint64_t, uint32_t> other_copies{};               // The generation of each copy that is not on a member.
-  bool has_other_membership = false;
+  bool has_other_membership = false, has_outdated_member = false;
   std::set<uint64_t> members_behind{};  // They lack WAL that was already committed at the previous survey.
   friend bool operator==(const TimelineSurvey&, const TimelineSurvey&) = default;
 };

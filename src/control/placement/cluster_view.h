@@ -115,6 +115,7 @@ struct TimelineView {
   bool is_being_created = false;
   bool is_running = false;
   bool has_other_membership = false;  // True if a member reports an unfinished change, or one that the state lacks.
+  bool has_outdated_member = false;   // True if a member has missed the end of the last change.
   std::optional<MoveInProgress> in_progress{};
 
   bool has_member(uint64_t safekeeper) const { return std::ranges::count(members, safekeeper, &MemberView::id) > 0; }

@@ -134,7 +134,8 @@ class SafekeeperPlanner {
       if (member.copy == Copy::kNotCreated && sites_.is_up(member.id))
         add(timeline, {.kind = Kind::kCreateCopy, .to = member.id});
     }
-    // A later change may need a former member while a member is absent (docs/protocols/membership.md).
+    // A later change may need a former member while a member is absent or outdated (docs/protocols/membership.md).
+    if (timeline.has_outdated_member) return;
     for (const uint64_t id : timeline.stale_copies) {
       if (sites_.is_up(id) && are_present(timeline, 0)) add(timeline, {.kind = Kind::kRemoveCopy, .from = id});
     }
@@ -154,12 +155,7 @@ class SafekeeperPlanner {
 
   // Returns true if the timeline has got a move, or waits for one.
   bool repair(const TimelineView& timeline) {
-    if (timeline.has_other_membership) {
-      if (repairs_ >= policy_.repairs_max) return true;
-      ++repairs_;
-      add(timeline, {.kind = Kind::kChangeMember, .is_abort = true});
-      return true;
-    }
+    if (timeline.has_other_membership) return end_unfinished_change(timeline);
     // Two members would stop commits when either fails, so a single one waits until there can be three.
     const auto is_usable = [](const Site* site) { return !site->node->is_draining && !site->health().is_down(); };
     const bool may_grow = timeline.members.size() > 1 ||
@@ -174,7 +170,18 @@ class SafekeeperPlanner {
       if (reason == Reason::kDraining && is_stuck(timeline, member.id))
         report({Rule::kDrainBlocked, sites_.find(member.id)->node->id, timeline.id});
     }
-    return false;
+    // This comes last, so that a member which cannot store the membership does not delay its own replacement.
+    const auto is_up = [&](const MemberView& member) { return member.copy != Copy::kLost && sites_.is_up(member.id); };
+    return timeline.has_outdated_member && std::ranges::all_of(timeline.members, is_up) &&
+           end_unfinished_change(timeline);
+  }
+
+  // An abort gives all members the same stable membership. Returns true, like repair().
+  bool end_unfinished_change(const TimelineView& timeline) {
+    if (repairs_ >= policy_.repairs_max) return true;
+    ++repairs_;
+    add(timeline, {.kind = Kind::kChangeMember, .is_abort = true});
+    return true;
   }
 
   // Returns true if the member cannot leave until another member returns or a node is added.

@@ -1,5 +1,5 @@
 // Goal: in a manual placement, a safekeeper is replaced only if it has lost data and all the others are healthy, and
-// nothing else moves.
+// nothing else moves. An automatic placement first completes the last change of members.
 
 #include "control/placement/plan.h"
 
@@ -67,6 +67,28 @@ TEST_F(ManualPlacement, AReplacementDoesNotBeginTwice) {
   EXPECT_FALSE(moves(policy_.new_safekeeper_interval).empty());
   view_.replacement = MoveInProgress{first};
   EXPECT_TRUE(moves(policy_.new_safekeeper_interval).empty());
+}
+
+TEST(AutomaticPlacement, AFormerMemberIsRemovedOnlyWhenAllMembersKnowOfTheChange) {
+  using enum MemberView::Copy;
+  ClusterView view;
+  for (const uint64_t id : {1, 2, 3, 4}) {
+    view.nodes.push_back({.id = id, .health = {Health::State::kUp}});
+    view.safekeepers.push_back({id, id, {Health::State::kUp}});
+  }
+  TimelineView& timeline = view.timelines.emplace_back();
+  timeline.members = {{1, kPresent}, {2, kPresent}, {4, kPresent}};
+  timeline.former_members = timeline.stale_copies = {3};
+  const auto only_move = [&] {
+    const std::vector<Move> moves = plan(view, {}, {}, {}).moves;
+    EXPECT_EQ(moves.size(), 1u);
+    return moves.at(0);
+  };
+  EXPECT_EQ(only_move().kind, Move::Kind::kRemoveCopy);
+  timeline.has_outdated_member = true;
+  EXPECT_TRUE(only_move().is_abort);
+  timeline.members[1].copy = kLost;
+  EXPECT_EQ(only_move().kind, Move::Kind::kAddSafekeeper) << "the replacement of a lost member comes first";
 }
 
 }  // namespace

@@ -297,9 +297,6 @@ TEST(MembershipChange, RemovedMemberIsDeletedOnlyWhenAllMembersKnow) {
   world.check_chain();
 }
 
-// An interrupted membership change made the new member promise a higher generation than that of the current joint (old
-// plus new) membership. The next run of the change must propose an even higher generation, or the new member would
-// refuse it.
 TEST(MembershipChange, AMemberThatMissedTheLastChangeCountsAfterTheLossOfAnother) {
   for (const uint64_t slow : {0, 1, 4}) {
     World world;
@@ -322,6 +319,33 @@ TEST(MembershipChange, AMemberThatMissedTheLastChangeCountsAfterTheLossOfAnother
   }
 }
 
+TEST(MembershipChange, AnAbortUpdatesAMemberThatMissedTheLastChange) {
+  for (const bool has_higher_promise : {false, true}) {
+    World world;
+    MembershipChange first(replace(1, 3, 4));
+    ASSERT_EQ(world.run_until(first, State::kFilling), State::kFilling);
+    ASSERT_EQ(world.run_until(first, State::kAccepting), State::kAccepting);
+    if (has_higher_promise) world.at(1).install(*world.at(1).on_prepare({4, ChangerId{{9}}}).persist);
+    world.down = {1};
+    ASSERT_EQ(world.run(first), State::kDone);
+    world.down.clear();
+
+    MembershipChange update({.id = ChangerId{{2}}, .add = {}, .abort = true, .known = member_list({1, 2, 4})});
+    EXPECT_EQ(world.run(update), State::kDone);
+    EXPECT_EQ(wire::to_string(world.at(1).state().membership), wire::to_string(world.newest()));
+    EXPECT_TRUE(world.has(3)) << "an abort deletes nothing";
+
+    world.lose_disk(3);
+    world.lose_disk(2);
+    MembershipChange second(replace(3, 2, 5));
+    EXPECT_EQ(world.run(second), State::kDone) << second.describe_status();
+    world.check_chain();
+  }
+}
+
+// An interrupted membership change made the new member promise a higher generation than that of the current joint (old
+// plus new) membership. The next run of the change must propose an even higher generation, or the new member would
+// refuse it.
 TEST(MembershipChange, NewMemberWithAHigherPromiseIsStillFilled) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
@@ -583,6 +607,20 @@ TEST(MembershipChange, CompetingChangersFormOneChain) {
     config.known = member_list({1, 2, 3, 4, 5});
     MembershipChange back(config);
     EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.describe_status();
+    // The members no longer need anyone else, and can replace one of them. One that is still filling counts as lost.
+    const wire::Membership last = world.newest();
+    uint64_t lost = last.members[below(3)].id;
+    for (const uint64_t id : {1, 2, 3, 4, 5}) {
+      if (!wire::is_member(last, id)) {
+        world.lose_disk(id);
+        continue;
+      }
+      EXPECT_EQ(wire::to_string(world.at(id).state().membership), wire::to_string(last));
+      if (world.at(id).state().filling) lost = id;
+    }
+    world.lose_disk(lost);
+    MembershipChange repair({.id = ChangerId{{next_id}}, .remove = lost, .add = member(6), .known = last.members});
+    EXPECT_EQ(world.run(repair), State::kDone) << repair.error() << repair.describe_status();
     world.check_chain();
     if (testing::Test::HasFailure()) return;
   }
