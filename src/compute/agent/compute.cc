@@ -191,6 +191,7 @@ void Compute::update_waits(Clock::time_point now) {
     if (std::exchange(ingested_lsn_, ingested) != ingested && ingested < primary->commit_lsn()) ingested_at_ = now;
   }
   if (ready_ && now - ready_at_ > kShortRunTime) short_runs_ = 0;
+  const uint32_t awaited_shard = current_run()->awaited_shard();
   const MutexLock lock(mutex_);
   state_.waits = {
       seconds(storage_watch_.stalled_for(now, StorageWait::Delays::kCommits)),
@@ -198,6 +199,7 @@ void Compute::update_waits(Clock::time_point now) {
       short_runs_ >= (ready_ || options_.spec.mode != EndpointMode::kPrimary ? 3 : 1) ? seconds(now - first_crash_at_)
       : hung_for_ > 2 * kIdlePoll                                                     ? seconds(hung_for_)
                                                                                       : 0};
+  if (state_.waits.page_wait_seconds > 0) state_.waits.page_wait_shard = awaited_shard;
 }
 
 void Compute::watch_postgres(PostmasterWatch& watch, pid_t pid) {

@@ -119,6 +119,12 @@ HostPort ReadServices::awaited_pageserver() const {
   return oldest ? oldest->pageserver : routes_.shards.front().pageservers.front();
 }
 
+uint32_t ReadServices::awaited_shard() const {
+  const MutexLock lock(mutex_);
+  const auto oldest = client_ ? client_->oldest_outstanding() : std::nullopt;
+  return oldest ? oldest->shard : 0;
+}
+
 void ReadServices::kill_postgres() {
   const MutexLock lock(mutex_);
   if (!cache_) return;

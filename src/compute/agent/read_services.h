@@ -48,6 +48,7 @@ class ReadServices {
   };
   std::vector<ShardStatus> shards() const;  // by number
   HostPort awaited_pageserver() const;      // Returns that of the oldest outstanding request, or else that of shard 0.
+  uint32_t awaited_shard() const;           // Returns the number of that shard.
 
   void kill_postgres();  // Kills every PostgreSQL process. One that is missed kills itself at its next file access.
   void cancel();         // Fails outstanding pageserver requests with kCanceled.

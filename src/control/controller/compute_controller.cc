@@ -184,10 +184,7 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
     const auto attempts = attempts_.find(name);
     view.is_busy = attempts != attempts_.end() && (attempts->second.is_running || attempts->second.retry_at > now);
     view.is_stuck = stuck_.endpoints.contains(name);
-    // A failover does not wait for a start that makes no progress.
-    if (view.is_stuck && view.is_busy && attempts->second.move.to == view.node && history_.is_due(name, now) &&
-        placement::choose_compute_node(nodes, view, placement::Urgency::kAcceptsAny) != 0)
-      view.is_busy = false;
+    view.is_starting = view.is_busy && attempts->second.move.to == view.node && !assignment.is_moving;
     for (const placement::ComputeNodeView& node : nodes)
       if (!failed_nodes_.is_due({name, node.id}, now)) view.failed_nodes.insert(node.id);
     if (!assignment.is_moving || view.is_busy) continue;

@@ -33,7 +33,7 @@ class ComputeController {
                       placement::PlacementStatus& status);
 
   // Returns the result of the last plan_and_act(), for the same thread.
-  const std::set<ShardId>& stuck_shards() const { return stuck_.shards; }
+  const std::set<std::pair<ShardId, uint64_t>>& stuck_shards() const { return stuck_.shards; }
 
   // Returns when an endpoint last failed over. Thread safe.
   placement::Millis last_failover_at() const { return last_failover_at_; }

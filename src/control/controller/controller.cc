@@ -218,7 +218,7 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   };
   for (placement::ShardView& each : view.shards) {
     add_attempts(each.in_progress);
-    each.is_stuck = computes_.stuck_shards().contains(each.id);
+    each.is_stuck = computes_.stuck_shards().contains({each.id, each.pageserver});
   }
   for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
   add_attempts(view.replacement);

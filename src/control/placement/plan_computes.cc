@@ -71,8 +71,11 @@ ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const Co
   const size_t urgent_max = policy.failovers_max + policy.repairs_max;
   auto in_progress = static_cast<size_t>(std::ranges::count_if(computes, &ComputeView::is_busy));
   const auto add = [&](ComputeMove::Kind kind, const ComputeView& compute, uint64_t to, size_t limit) {
-    if (compute.is_busy || in_progress >= limit) return;
-    ++in_progress;
+    // A failover takes the place of a start, which might wait for storage for ever.
+    if (kind != kFailOver || !compute.is_starting) {
+      if (compute.is_busy || in_progress >= limit) return;
+      ++in_progress;
+    }
     plan.moves.push_back({kind, compute.name, compute.node, to});
     if (kind != kStart && to != 0 && compute.is_active()) ++std::ranges::find(nodes, to, &ComputeNodeView::id)->load;
   };

@@ -45,6 +45,7 @@ struct ComputeView {
   bool is_running = false;
   bool needs_start = false;             // True if it was running before its last move, and has not been started since.
   bool is_busy = false;                 // True while a move of the endpoint is in progress, or waits for its retry.
+  bool is_starting = false;             // True if all that is left of that move is the start on `node`.
   std::vector<uint64_t> pageservers{};  // Those of the shards that it reads from.
   bool is_stuck = false;                // See Stalls.
   std::set<uint64_t> failed_nodes{};    // It was lately stuck on these nodes, or could not move to them.

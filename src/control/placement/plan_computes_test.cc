@@ -56,6 +56,25 @@ TEST_F(PlanComputes, AnEndpointLeavesANodeThatCannotReachItsPageserver) {
   EXPECT_EQ(plan_at().unavailable.size(), 1u);
 }
 
+TEST_F(PlanComputes, AFailoverWaitsForAnotherMoveButNotForItsStart) {
+  const auto check = [&] {
+    compute_.is_starting = false;
+    EXPECT_TRUE(plan_at().moves.empty());
+    compute_.is_starting = true;
+    EXPECT_TRUE(plan_at().moves == move_to(ComputeKind::kFailOver, 3));
+  };
+  compute_.needs_start = compute_.is_busy = compute_.is_starting = true;
+  EXPECT_TRUE(plan_at().moves.empty());
+  compute_.is_stuck = true;
+  check();
+  compute_.is_stuck = false;
+  compute_.pageservers = {7};
+  nodes_[0].unreachable_pageservers[7] = Millis(10'000);
+  check();
+  nodes_[0].health.state = Health::State::kDown;
+  check();
+}
+
 TEST_F(PlanComputes, ADrainWaitsForANodeThatReachesThePageserver) {
   compute_.pageservers = {6, 7};
   nodes_[0].is_draining = true;

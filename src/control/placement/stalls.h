@@ -28,7 +28,8 @@ struct WaitingEndpoint {
 
 struct Stuck {
   std::set<std::string> endpoints{};
-  std::set<ShardId> shards{};
+  // Each shard with the pageserver at which it is stuck, because it may move before the next judgment.
+  std::set<std::pair<ShardId, uint64_t>> shards{};
 };
 
 class Stalls {
@@ -50,7 +51,7 @@ class Stalls {
           !each.has_safekeepers)
         period.storage_since = now;
       const Millis page_wait = std::min(each.page_wait, now - period.storage_since);
-      if (page_wait >= kPageLimit && each.reaches_pageserver) stuck.shards.insert(each.shard);
+      if (page_wait >= kPageLimit && each.reaches_pageserver) stuck.shards.emplace(each.shard, each.pageserver);
       if (std::min(each.commit_wait, now - period.safekeepers_since) >=
               kCommitLimit / (each.reaches_safekeepers ? 1 : 2) ||
           page_wait >= 2 * kPageLimit || (each.login_wait >= kLoginLimit && now - period.storage_since >= kCommitLimit))

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness.cluster import PG_BIN, wait_until
+from harness.zone_faults import ZoneFaults
 from harness.zones import ThreeZones, ViaProxy, three_zones
 
 pytestmark = [pytest.mark.long, pytest.mark.cold]
@@ -94,3 +95,26 @@ def test_the_loss_of_a_node_during_a_split_loses_nothing(cluster, tmp_path, vict
     check_spread(cluster)
     cluster.api("POST", main.endpoint + "/restart")
     assert ViaProxy(main, cluster.host).sql("SELECT (SELECT sum(abalance) FROM pgbench_accounts) = sum(delta) FROM pgbench_history")
+
+
+def test_an_endpoint_reports_the_shard_for_which_it_waits(cluster):
+    """The controller fails that shard over if the wait goes on."""
+    cluster.helium("project", "split", cluster.main.project_id, "--shards", "2", timeout=600)
+    nodes = cluster.wait_until_redundant()["nodes"]
+    cluster.helium("cluster", "placement", "--pause")
+    holders = [cluster.hosts[each["name"]] for each in nodes if each["tenants"]]
+    [compute] = set(cluster.hosts.values()) - set(holders)
+    cluster.helium("endpoint", "move", cluster.main.endpoint_id, compute.name)
+
+    def reported():
+        findings = json.loads(cluster.run("doctor", "--json", check=False).stdout)["findings"]
+        return [each["message"] for each in findings if each["id"] == "reads_wait"]
+
+    for holder in holders:
+        cluster.api("POST", cluster.main.endpoint + "/restart")
+        with ViaProxy(cluster.main, compute).connect() as session, ZoneFaults(cluster, None).blocked_port(holder, "pages"):
+            session.pgconn.send_query(b"SELECT sum(abalance) FROM pgbench_accounts")
+            [message] = wait_until(reported, 90, "the finding", 1)
+            assert f"pageserver on node '{holder.name}'" in message
+            session.close()
+        wait_until(lambda: not reported(), 90, "the end of the wait", 1)

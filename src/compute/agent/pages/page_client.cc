@@ -124,8 +124,12 @@ Lsn PageClient::received_by_all_lsn() const {
 
 std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() const {
   std::optional<OutstandingRequest> oldest;
-  for (const auto& each : connections())
-    if (auto own = each->oldest_outstanding(); own && (!oldest || own->id < oldest->id)) oldest = std::move(own);
+  for (uint32_t number = 0; number < shard_count(); ++number) {
+    auto own = shard(number).oldest_outstanding();
+    if (!own || (oldest && oldest->id <= own->id)) continue;
+    oldest = std::move(own);
+    oldest->shard = number;
+  }
   return oldest;
 }
 

@@ -105,6 +105,7 @@ class ShardConnection {
     uint64_t id = 0;
     HostPort pageserver;
     std::string reason;
+    uint32_t shard = 0;  // The shard's number. Only PageClient sets it.
   };
   std::optional<OutstandingRequest> oldest_outstanding() const;
 
