@@ -99,7 +99,7 @@ class CatalogChange {
     if (op == "set_password") return set_password();
     if (op == "drop_role") return drop_role();
     if (op == "clear_passwords") return clear_passwords();
-    if (op == "clear_secrets") return clear_inherited_secrets(postgres_, connection_);
+    if (op == "clear_secrets") return clear_secrets();
     if (op == "remove_superusers") return remove_superusers(spec_, connection_);
     if (op == "put_database") return put_database();
     if (op == "rename_database") return rename_database();
@@ -192,9 +192,12 @@ class CatalogChange {
     HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_authid", "rolname", role));
     return oid != 0 ? drop_role_in_use(postgres_, oid) : Status();
   }
+  Status clear_secrets() {
+    if (spec_.will_clear_secrets) HELIUM_TRY(apply_rights_at_start(connection_, spec_));
+    return clear_inherited_secrets(postgres_, connection_);
+  }
   Status clear_passwords() {
     HELIUM_TRY(run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'"));
-    if (spec_.will_clear_secrets) HELIUM_TRY(apply_rights_at_start(connection_, spec_));
     // The inherited statistics have the parent's statement texts, with their comments. The function is declared here,
     // because the extension need not exist in this database.
     HELIUM_ASSIGN(const bool has_statements, has_rows("pg_settings WHERE name = 'pg_stat_statements.max'"));
