@@ -42,8 +42,9 @@ Result<std::map<IndexVersion, std::string>> list_config_objects(ObjectStore& sto
   for (const ObjectInfo& object : objects) {
     const std::string_view name = std::string_view(object.key).substr(prefix.size());
     if (const auto version = parse_object_version(name)) keys[*version] = object.key;
-    if (uint32_t generation = 0; parse_all_hex(name, generation)) keys[{generation, 0}] = object.key;
   }
+  if (keys.empty() && !objects.empty())  // The default settings could shorten the history.
+    return fail(ErrorCode::kUnsupportedVersion, "the tenant's settings have an unknown key: " + objects.front().key);
   return keys;
 }
 
