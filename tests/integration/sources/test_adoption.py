@@ -257,6 +257,7 @@ def test_a_branch_whose_adoption_fails_admits_nobody(own_api, servers):
 def test_replication_from_a_branch_shows_no_verifier_of_production(own_api, servers):
     server = production(servers)
     server.sql("".join(f"CREATE ROLE r{n} SUPERUSER PASSWORD 'md5{'ab' * 16}';" for n in range(100)))
+    server.sql("BEGIN; ALTER ROLE app CREATEDB; PREPARE TRANSACTION 'open'")
     main = Followed.add(own_api, server.url())
     own_api("PATCH", main.project, {"project": {"settings": {"enable_logical_replication": True}}})
     child = main.child()

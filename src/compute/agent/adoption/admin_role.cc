@@ -24,8 +24,10 @@ constexpr const char* kSingleUserSettings[] = {"exit_on_error=on",
 // The script is one transaction. {0} is the OID of the successor, and {1} is the prefix for reserved names. The
 // successor begins as a superuser, so that the second step treats it like the source's other superusers.
 // If {2} is true, the passwords go first, because any other change of a role can copy its verifier to the WAL.
+// A role that a prepared transaction has locked is left to the second step.
 constexpr const char* kCreateAdminRole = R"(
-  UPDATE pg_authid SET rolpassword = NULL WHERE {2} AND rolpassword <> '' AND NOT EXISTS (SELECT FROM pg_authid WHERE oid = {0});
+  UPDATE pg_authid SET rolpassword = NULL WHERE {2} AND NOT EXISTS (SELECT FROM pg_authid WHERE oid = {0})
+    AND oid IN (SELECT oid FROM pg_authid WHERE rolpassword <> '' FOR UPDATE SKIP LOCKED);
   UPDATE pg_authid SET rolname = CASE WHEN to_regrole(quote_ident('{1}' || rolname)) IS NULL THEN '{1}' || rolname
                                       ELSE concat('{1}', oid, '_', rolname) END
     WHERE rolname = 'cloud_admin' AND oid <> 10
