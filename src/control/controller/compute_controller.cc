@@ -184,7 +184,9 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
     const auto attempts = attempts_.find(name);
     view.is_busy = attempts != attempts_.end() && (attempts->second.is_running || attempts->second.retry_at > now);
     view.is_stuck = stuck_.endpoints.contains(name);
-    view.is_starting = view.is_busy && attempts->second.move.to == view.node && !assignment.is_moving;
+    view.is_starting =
+        view.is_busy && !assignment.is_moving &&
+        (attempts->second.move.kind == ComputeMove::Kind::kStart || attempts->second.move.from != view.node);
     for (const placement::ComputeNodeView& node : nodes)
       if (!failed_nodes_.is_due({name, node.id}, now)) view.failed_nodes.insert(node.id);
     if (!assignment.is_moving || view.is_busy) continue;
@@ -234,7 +236,7 @@ Status ComputeController::plan_and_act(state::Cluster& cluster, const placement:
     attempts.move = move;
     if (move.kind == ComputeMove::Kind::kFailOver && stuck_.endpoints.contains(move.endpoint))
       failed_nodes_.add({move.endpoint, move.from}, now, kFailedNodeAvoidance);
-    engine_.start_task({"endpoint moves"}, fmt::format("{} {}", move.endpoint, move.to),
+    engine_.start_task({"endpoint moves"}, fmt::format("{} {} {}", move.endpoint, move.from, move.to),
                        [this, move, policy](state::Cluster& own) { attempt(own, move, policy); });
   }
 

@@ -63,7 +63,7 @@ void check_safekeeper_may_stop(const RestartFacts& facts, state::NodeId id, node
       remaining += others_up.contains(member.id) && has_caught_up(member);
     }
     if (!is_affected) continue;
-    if (timeline.in_progress || timeline.has_other_membership || timeline.has_outdated_member)
+    if (timeline.in_progress || timeline.has_other_membership)
       ++changing;
     else if (remaining <= timeline.members.size() / 2)
       ++without_majority;

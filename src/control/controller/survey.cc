@@ -65,7 +65,10 @@ TimelineSurvey Surveyor::examine(const TenantTimelineId& id, const state::Timeli
       result.copies[safekeeper] = to_member_copy(entry.copy.state);
       result.has_other_membership |=
           entry.generation > timeline.generation || (entry.is_joint && entry.generation == timeline.generation);
-      result.has_outdated_member |= entry.generation != 0 && entry.generation < timeline.generation;
+      if (entry.generation != 0 && entry.generation < timeline.generation) {
+        result.has_outdated_member = true;
+        result.members_behind.insert(safekeeper);
+      }
       flush_lsns[safekeeper] = entry.copy.flush_lsn;
       commit_lsn = std::max(commit_lsn, entry.copy.commit_lsn);
     }

@@ -18,7 +18,7 @@ struct TimelineSurvey {
   std::map<uint64_t, placement::MemberView::Copy> copies{};  // By member. A member that did not respond is left out.
   std::map<uint64_t, uint32_t> other_copies{};               // The generation of each copy that is not on a member.
   bool has_other_membership = false, has_outdated_member = false;
-  std::set<uint64_t> members_behind{};  // They lack WAL that was already committed at the previous survey.
+  std::set<uint64_t> members_behind{};  // They are outdated, or lack WAL that was committed at the previous survey.
   friend bool operator==(const TimelineSurvey&, const TimelineSurvey&) = default;
 };
 using Survey = std::map<TenantTimelineId, TimelineSurvey>;

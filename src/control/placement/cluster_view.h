@@ -103,7 +103,7 @@ struct MemberView {
   };
   uint64_t id = 0;
   Copy copy = Copy::kUnknown;
-  bool is_behind = false;  // True if its copy lacks WAL that was committed some seconds ago.
+  bool is_behind = false;  // True if its copy is outdated, or lacks WAL that was committed some seconds ago.
 };
 
 struct TimelineView {

@@ -86,6 +86,8 @@ class FailoverDelays : public Delays<Key> {
 struct MoveHistory {
   FailoverDelays<ShardId> failovers;
   Delays<ShardId> migrations;
+  // The pageservers at which a shard was stuck. They still look healthy, so nothing shows when they have recovered.
+  Delays<uint64_t> stuck_pageservers;
   // The targets at which the shard's latest failover has failed, once for each time.
   std::map<ShardId, std::multiset<uint64_t>> failed_targets;
   Delays<uint64_t> new_safekeepers;  // By node.
@@ -104,13 +106,14 @@ struct MoveHistory {
       failed_targets[move.shard].insert(move.from);
     else
       failed_targets.erase(move.shard);
+    if (move.reason == Move::Reason::kStuck) stuck_pageservers.add(move.from, now, 10 * policy.return_delay);
     if (move.reason == Move::Reason::kCalledOff) migrations.add(move.shard, now, policy.migration_retry_delay);
     if (move.reason == Move::Reason::kDown || move.reason == Move::Reason::kStuck)
       failovers.record_failover(move.shard, now, policy);
   }
   bool delays_any_move(Millis now) const {
     return !failovers.are_all_due(now) || !migrations.are_all_due(now) || !new_safekeepers.are_all_due(now) ||
-           !replacements.are_all_due(now);
+           !replacements.are_all_due(now) || !stuck_pageservers.are_all_due(now);
   }
 };
 

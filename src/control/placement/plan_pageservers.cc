@@ -45,7 +45,7 @@ class PageserverPlanner {
     std::erase_if(at_rest, [&](const ShardView* shard) { return drain(*shard); });
     std::erase_if(at_rest, [&](const ShardView* shard) { return spread(*shard); });
     for (Site& site : sites_.all) {
-      if (site.daemon->is_filling && site.takes_work()) fill(site, at_rest);
+      if (site.daemon->is_filling && takes_shards(site)) fill(site, at_rest);
     }
     for (const ShardView* shard : at_rest) {
       place_secondary(*shard);
@@ -95,6 +95,11 @@ class PageserverPlanner {
     });
   }
 
+  bool takes_shards(const Site& site) const {
+    return site.takes_work() &&
+           (policy_.return_delay == Millis() || planning_.history.stuck_pageservers.is_due(site.id(), planning_.now));
+  }
+
   bool is_dead(uint64_t id) {
     const Site* site = sites_.find(id);
     return site == nullptr || site->health().is_down();
@@ -116,7 +121,9 @@ class PageserverPlanner {
     }
     if (shard.in_progress && shard.in_progress->move.kind == Kind::kFailOver) {
       if (is_dead(shard.pageserver)) report(Rule::kTenantUnavailable, shard);
-      if (is_dead(shard.pageserver)) try_another_target(shard, keeps_failing);
+      const Reason reason = shard.in_progress->move.reason;
+      if (is_dead(shard.pageserver) || reason == Reason::kStuck || reason == Reason::kTargetFailed)
+        try_another_target(shard, keeps_failing);
       return true;
     }
     if (shard.is_stuck && !shard.in_progress && shard.moving_to == 0 && !policy_.is_paused) {
@@ -164,8 +171,8 @@ class PageserverPlanner {
   // does, it returns one that has just returned or is draining, which is better than an outage.
   Site* choose_target(const ShardView& shard, uint64_t from) {
     const auto rank = [&](const Site& site) {
-      return std::tuple(failures_at(shard, site.id()), !site.takes_work(), site.id() != shard.secondary,
-                        siblings_at(shard, site.id()), site.load);
+      return std::tuple(failures_at(shard, site.id()), !site.takes_work(), !takes_shards(site),
+                        site.id() != shard.secondary, siblings_at(shard, site.id()), site.load);
     };
     return sites_.best([from](const Site& site) { return site.id() != from && site.can_serve(); }, rank);
   }
@@ -208,7 +215,7 @@ class PageserverPlanner {
     const auto rank = [&](const Site& site) {
       return std::tuple(siblings_at(shard, site.id()), site.id() != shard.secondary, site.load);
     };
-    Site* best = sites_.best([](const Site& site) { return site.takes_work(); }, rank);
+    Site* best = sites_.best([this](const Site& site) { return takes_shards(site); }, rank);
     if (best == nullptr || siblings_at(shard, best->id()) >= siblings_at(shard, shard.pageserver) ||
         !may_migrate(shard))
       return false;

@@ -1,5 +1,5 @@
 // Goal: in a manual placement, a safekeeper is replaced only if it has lost data and all the others are healthy, and
-// nothing else moves. An automatic placement first completes the last change of members.
+// nothing else moves. The tests of automatic placement cover states that its model does not reach.
 
 #include "control/placement/plan.h"
 
@@ -89,6 +89,31 @@ TEST(AutomaticPlacement, AFormerMemberIsRemovedOnlyWhenAllMembersKnowOfTheChange
   EXPECT_TRUE(only_move().is_abort);
   timeline.members[1].copy = kLost;
   EXPECT_EQ(only_move().kind, Move::Kind::kAddSafekeeper) << "the replacement of a lost member comes first";
+}
+
+TEST(AutomaticPlacement, AStuckShardTriesAnotherTargetAndDoesNotReturnSoon) {
+  ClusterView view;
+  for (const uint32_t id : {1, 2, 3}) {
+    view.nodes.push_back({.id = id, .health = {Health::State::kUp}});
+    view.pageservers.push_back({id, id, {Health::State::kUp}});
+    view.shards.push_back({.pageserver = id});
+    view.shards.back().id.number = id - 1;
+  }
+  MoveHistory history;
+  const auto moves_at = [&](Millis now) {
+    std::vector<Move> moves = plan(view, history, now, {}).moves;
+    std::erase_if(moves, [](const Move& each) { return !each.is_stored(); });
+    return moves;
+  };
+  ShardView& shard = view.shards[1];
+  shard.is_stuck = true;
+  const Move failover = moves_at({}).at(0);
+  history.record(failover, {}, {});
+  shard.in_progress = {.move = failover, .age = Policy().failover_timeout};
+  EXPECT_EQ(moves_at({}).at(0).to, failover.to == 1 ? 3u : 1u);
+  shard = {.id = shard.id, .pageserver = failover.to};
+  EXPECT_TRUE(moves_at(std::chrono::minutes(9)).empty());
+  EXPECT_EQ(moves_at(std::chrono::minutes(10)).at(0).to, 2u);
 }
 
 }  // namespace

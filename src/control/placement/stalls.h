@@ -51,7 +51,9 @@ class Stalls {
           !each.has_safekeepers)
         period.storage_since = now;
       const Millis page_wait = std::min(each.page_wait, now - period.storage_since);
-      if (page_wait >= kPageLimit && each.reaches_pageserver) stuck.shards.emplace(each.shard, each.pageserver);
+      // After a broken link, the endpoint moves first. The shard follows if no node reaches all pageservers.
+      if (page_wait >= kPageLimit * (each.reaches_pageserver ? 1 : 2))
+        stuck.shards.emplace(each.shard, each.pageserver);
       if (std::min(each.commit_wait, now - period.safekeepers_since) >=
               kCommitLimit / (each.reaches_safekeepers ? 1 : 2) ||
           page_wait >= 2 * kPageLimit || (each.login_wait >= kLoginLimit && now - period.storage_since >= kCommitLimit))

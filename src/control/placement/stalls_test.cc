@@ -37,6 +37,14 @@ TEST(Stalls, AStuckReadMovesTheTenantBeforeTheEndpoint) {
   EXPECT_TRUE(judge_for(stalls, now, 1s, {.name = "a", .pageserver = 2, .page_wait = 1min}).shards.empty());
 }
 
+TEST(Stalls, AShardMovesIfItsEndpointStaysBehindABrokenLink) {
+  Stalls stalls;
+  Millis now{};
+  const WaitingEndpoint waiting{.name = "a", .pageserver = 7, .page_wait = 1min, .reaches_pageserver = false};
+  EXPECT_TRUE(judge_for(stalls, now, Stalls::kPageLimit, waiting).shards.empty());
+  EXPECT_TRUE(judge_for(stalls, now, Stalls::kPageLimit, waiting).shards.contains({waiting.shard, 7}));
+}
+
 TEST(FailoverDelays, GrowOnlyWhileEachFailoverIsSoonFollowedByAFailure) {
   const Policy policy;
   FailoverDelays<int> delays;
