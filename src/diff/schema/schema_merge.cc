@@ -411,6 +411,7 @@ SchemaMerge::SchemaMerge(Comparison diff, Catalog target, const std::optional<Fo
   target_.b = std::move(target);
   target_.matching = match(target_.a, target_.b, fork, identities);
   mark_rewritten_columns(target_, fork);
+  source_parts_ = CatalogIndex(source_.b).parts;
   Builder(*this).run();
 }
 
@@ -462,9 +463,8 @@ std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) 
   const Object& object = merged[from_source_[id]];
   TargetRelation relation{.schema = object.parent == kNone ? "pg_catalog" : merged[object.parent].name,
                           .name = object.name};
-  for (ObjectId column = 0; column < source_.b.size(); ++column) {
-    if (source_.b[column].parent != id || source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone)
-      continue;
+  for (const ObjectId column : source_parts_[id]) {
+    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone) continue;
     const ObjectId base = source_.matching.to_a[column];
     relation.columns[source_.b[column].name] = {
         .name = merged[from_source_[column]].name,

@@ -82,7 +82,8 @@ class SchemaMerge {
   Comparison target_;  // from the base to the target
   Comparison merged_;  // from the target to the merged schema
   Selection selection_;
-  std::vector<ObjectId> from_source_;  // for each object of the source, the merged object or kNone
+  std::vector<ObjectId> from_source_;                // for each object of the source, the merged object or kNone
+  std::vector<std::vector<ObjectId>> source_parts_;  // CatalogIndex::parts of the source
   std::vector<Problem> conflicts_;
 };
 

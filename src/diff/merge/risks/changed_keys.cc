@@ -124,18 +124,30 @@ constexpr const char* kReferences = R"(
   WHERE (confrelid = $1::oid OR pg_partition_root(confrelid) = $1::oid) AND conparentid = 0
   GROUP BY conname, 1 ORDER BY conname)";
 
+// Maps each table that a foreign key of the source refers to, to the foreign keys of both sides that do. It has only
+// the root of a partitioned table.
+using ForeignKeysByTable = std::map<schema::ObjectId, std::vector<ColumnPairs>>;
+
+ForeignKeysByTable group_foreign_keys(const schema::SchemaMerge& merge) {
+  const schema::Catalog& source = merge.source().b;
+  ForeignKeysByTable groups;
+  for (const schema::Object& key : source.objects)
+    if (schema::is_foreign_key(key) && key.link != schema::kNone) groups.try_emplace(source.root_of(key.link));
+  for (const ColumnPairs& pairs : list_foreign_keys(merge)) {
+    if (pairs[0].second == schema::kNone) continue;
+    const auto group = groups.find(source.root_of(source[pairs[0].second].parent));
+    if (group != groups.end()) group->second.push_back(pairs);
+  }
+  return groups;
+}
+
 // Appends rows like those of kReferences, for the foreign keys that only the second script will create.
-void add_references_of_source(const schema::SchemaMerge& merge, const StagedTable& table,
-                              std::vector<Row>& references) {
+void add_references_of_source(const schema::SchemaMerge& merge, const ForeignKeysByTable& foreign_keys,
+                              const StagedTable& table, std::vector<Row>& references) {
   const schema::Catalog& source = merge.source().b;
   const schema::ObjectId own = source.find_relation(table.changes().b->oid);
-  const auto refers_to_it = [&](const schema::Object& key) {
-    return schema::is_foreign_key(key) && key.link != schema::kNone && source.root_of(key.link) == source.root_of(own);
-  };
-  if (own == schema::kNone || !merge.has_changes() || std::ranges::none_of(source.objects, refers_to_it)) return;
-  for (const ColumnPairs& pairs : list_foreign_keys(merge)) {
-    if (pairs[0].second == schema::kNone || source.root_of(source[pairs[0].second].parent) != source.root_of(own))
-      continue;
+  if (own == schema::kNone || !foreign_keys.contains(source.root_of(own))) return;
+  for (const ColumnPairs& pairs : foreign_keys.at(source.root_of(own))) {
     const auto other = merge.target_relation(source[source[pairs[0].first].parent].oid);
     std::vector<std::string> names, conditions;
     for (const auto& [from, to] : pairs) {
@@ -173,11 +185,12 @@ Result<bool> is_referenced_value_moved(Session& session, const StagedTable& tabl
 // The target's new rows would have followed or prevented a changed key. Instead they would refer to the row that has
 // reused it.
 Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
-                                       const schema::SchemaMerge& merge, const std::list<StagedTable>& tables,
-                                       const StagedTable& table, Outcome& outcome) {
+                                       const schema::SchemaMerge& merge, const ForeignKeysByTable& foreign_keys,
+                                       const std::list<StagedTable>& tables, const StagedTable& table,
+                                       Outcome& outcome) {
   const TableLayout& layout = table.layout();
   HELIUM_ASSIGN(std::vector<Row> referring, session.query(kReferences, {std::to_string(layout.root_oid)}));
-  add_references_of_source(merge, table, referring);
+  add_references_of_source(merge, foreign_keys, table, referring);
   std::set<std::string> reported;
   for (const Row& reference : referring) {
     const std::string& other = reference.text(0);
@@ -237,6 +250,7 @@ Status check_changes_of_replaced_rows(Session& session, const MergeInput& input,
 
 Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome) {
+  const ForeignKeysByTable foreign_keys = merge.has_changes() ? group_foreign_keys(merge) : ForeignKeysByTable();
   std::set<uint32_t> roots_with_inserts;
   for (const StagedTable& table : tables)
     if (table.outcome().writes.inserted > 0) roots_with_inserts.insert(table.layout().root_oid);
@@ -253,7 +267,7 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
     }
     if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
     if (writes.updated + writes.deleted > 0 || table.has_replaced_rows())
-      HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, tables, table, outcome));
+      HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, foreign_keys, tables, table, outcome));
     if (table.has_replaced_rows()) HELIUM_TRY(check_changes_of_replaced_rows(session, input, table, outcome));
   }
   HELIUM_ASSIGN(const std::set<ReusedKey> reused, find_keys_reused_in_target(session, base, merge, tables));
