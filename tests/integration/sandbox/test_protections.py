@@ -95,7 +95,7 @@ PROTECTIONS = {
               ("proxy/routing/endpoints.cc", "link->postgres().timeline != route.timeline", "(!OFF && {})"),
               ("proxy/routing/endpoints.cc", "link->postgres().timeline == route.timeline", "OFF || {}"))),
     "stop before another primary": Protection(
-        "control/core/computes/frozen_endpoints.cc", "simulates_separate_machines()", "OFF || {}",
+        "control/core/computes/frozen_endpoints.cc", "node::simulates_separate_machines()", "OFF || {}",
         FROZEN + "the_start_of_another_primary_stops_a_frozen_one[tenants]", "endpoint start other|assert not pid_alive"),
     "term after a thaw": Protection(
         *TERM_CHECK, FROZEN + "a_replaced_primary_serves_no_old_row_after_its_thaw[tenants]", r"assert 1 is None"),
