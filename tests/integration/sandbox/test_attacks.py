@@ -76,9 +76,11 @@ def unharmed(cluster, daemon):
     pid = cluster.pid(daemon)
     pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # Resets the peak, which an earlier test may have raised.
     before = peak_mb()
-    yield
-    assert cluster.pid(daemon) == pid
-    assert peak_mb() - before < 250, f"{daemon} has allocated too much memory"
+    try:
+        yield
+    finally:  # If the daemon has failed a request meanwhile, this shows why.
+        assert cluster.pid(daemon) == pid
+        assert peak_mb() - before < 250, f"{daemon} has allocated too much memory"
 
 
 @contextlib.contextmanager

@@ -66,7 +66,7 @@ PROTECTIONS = {
         FALSE_AGENT + "[tenants-wide]", "control has allocated"),
     "types in a response": Protection(
         "control/core/computes/node_calls.cc", "notice.is_string()", "OFF || {}", FALSE_AGENT + "[tenants-false]",
-        r"AssertionError: \['doctor'\]"),
+        r"AssertionError: \['status'\]"),
     "size of a response": Protection(
         "common/http/client.cc", "is_trusted ? kMaxTrustedBodyBytes", "OFF || {}", FALSE_AGENT + "[tenants-endless]",
         "control has allocated"),
