@@ -92,6 +92,7 @@ PROTECTIONS = {
         "control/core/operations/effects.cc", "case StepKind::kStopEndpoints: {", "{} if (OFF) return Status();",
         FROZEN + "a_frozen_endpoint_survives_restarts_of_all_daemons_but_not_a_reset[tenants]", "3 == 1",
         also=(("compute/agent/server/pause.cc", "spec_digest != spec_digest_", "!OFF && {}"), TERM_CHECK,
+              ("control/core/computes/frozen_endpoints.cc", "assignment->timeline != to_string(endpoint.timeline)", "(!OFF && {})"),
               ("proxy/routing/endpoints.cc", "link->postgres().timeline != route.timeline", "(!OFF && {})"),
               ("proxy/routing/endpoints.cc", "link->postgres().timeline == route.timeline", "OFF || {}"))),
     "stop before another primary": Protection(
