@@ -29,9 +29,8 @@ constexpr Timeout kAdminRequestTimeout = std::chrono::hours(24);
 
 Result<Fd> connect_to_admin_socket(const state::Cluster& cluster) {
   const Result<Fd> dir = open_file(cluster.dir() / "run", O_PATH);
-  Result<Fd> socket = dir ? connect_in(*dir, admin::kSocketName) : fail(dir.error());
+  Result<Fd> socket = dir ? connect_blocking_in(*dir, admin::kSocketName) : fail(dir.error());
   if (!socket) return fail(ErrorCode::kUnavailable, "helium_control is not running", "Start it with 'helium start'.");
-  ::fcntl(socket->get(), F_SETFL, 0);  // Make the socket blocking, because a request can exceed its buffer.
   return socket;
 }
 

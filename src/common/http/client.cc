@@ -101,8 +101,7 @@ Result<Response> receive_response(const std::function<Result<size_t>(MutableByte
 // Connects to a Unix socket, and checks the server's user as auth::check_server() does for TCP.
 Result<Fd> connect_to_socket(const std::filesystem::path& path, const auth::ClientToken& pass) {
   HELIUM_ASSIGN(const Fd dir, open_file(path.parent_path(), O_PATH | O_DIRECTORY | O_NOFOLLOW));
-  HELIUM_ASSIGN(Fd socket, connect_in(dir, path.filename().string()));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  HELIUM_ASSIGN(Fd socket, connect_blocking_in(dir, path.filename().string()));
   ucred server{};
   socklen_t size = sizeof(server);
   if (::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &server, &size) != 0)

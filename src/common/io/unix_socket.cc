@@ -44,6 +44,12 @@ Result<Fd> connect_in(const Fd& dir, std::string_view name) {
   return fail_errno(fmt::format("socket '{}'", name), errno);
 }
 
+Result<Fd> connect_blocking_in(const Fd& dir, std::string_view name) {
+  HELIUM_ASSIGN(Fd socket, connect_in(dir, name));
+  if (::fcntl(socket.get(), F_SETFL, 0) != 0) return fail_errno(fmt::format("socket '{}'", name), errno);
+  return socket;
+}
+
 Fd accept_nonblocking(const Fd& listener) {
   return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
 }

@@ -56,10 +56,9 @@ state::Endpoint wake_for_login(state::Cluster& cluster, const people::SqlLogin& 
 }
 
 Result<Fd> connect_to_socket(const std::shared_ptr<const control::SocketDir>& sockets, uint16_t port) {
-  HELIUM_ASSIGN(Fd socket, connect_in(sockets->dir, wire::postgres_socket(port)));
+  HELIUM_ASSIGN(Fd socket, connect_blocking_in(sockets->dir, wire::postgres_socket(port)));
   const timeval send_timeout{.tv_sec = 10, .tv_usec = 0};
-  if (::fcntl(socket.get(), F_SETFL, 0) != 0 ||
-      ::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &send_timeout, sizeof(send_timeout)) != 0)
+  if (::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &send_timeout, sizeof(send_timeout)) != 0)
     return fail_errno("configure the socket", errno);
   return socket;
 }

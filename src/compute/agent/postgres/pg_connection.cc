@@ -20,8 +20,7 @@ constexpr size_t kResultBytesMax = 64 << 20;  // Limited because tenants control
 Result<PgConnection> PgConnection::connect(const HostPort& address, const std::string& database) {
   const auto log_in = [&]() -> Result<PgConnection> {
     HELIUM_ASSIGN(const Fd dir, open_file("sock", O_PATH | O_DIRECTORY));
-    HELIUM_ASSIGN(Fd socket, connect_in(dir, fmt::format(".s.PGSQL.{}", address.port)));
-    ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+    HELIUM_ASSIGN(Fd socket, connect_blocking_in(dir, fmt::format(".s.PGSQL.{}", address.port)));
     PgConnection connection(std::move(socket));
     HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
     HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version_file));

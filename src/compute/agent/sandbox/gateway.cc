@@ -92,8 +92,7 @@ Status forward_for_agent(auth::Channel& agent, auth::Channel server) {
 
 Result<auth::Channel> connect_blocking(const std::string& dir, std::string_view name) {
   HELIUM_ASSIGN(const Fd opened, open_file(dir, O_PATH | O_DIRECTORY | O_NOFOLLOW));
-  HELIUM_ASSIGN(Fd socket, connect_in(opened, name));
-  ::fcntl(socket.get(), F_SETFL, 0);
+  HELIUM_ASSIGN(Fd socket, connect_blocking_in(opened, name));
   return auth::Channel(std::move(socket));
 }
 

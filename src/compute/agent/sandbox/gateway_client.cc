@@ -21,8 +21,7 @@ bool is_sandboxed() { return connect_from_sandbox != nullptr; }
 
 Result<Fd> call_gateway(const std::string& request, Timeout timeout) {
   HELIUM_ASSIGN(const Fd dir, open_file(kGatewayDir, O_PATH | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(dir, kGatewaySocket));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  HELIUM_ASSIGN(Fd socket, connect_blocking_in(dir, kGatewaySocket));
   HELIUM_TRY(send_all(socket, as_bytes(request + "\n")));
 
   uint8_t code = 0;

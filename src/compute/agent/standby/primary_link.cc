@@ -74,9 +74,7 @@ Result<Fd> open_primary_socket(const Peers::Primary& primary) {
   if (!auth::is_enabled() && !primary.pg_address.host.empty()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
   HELIUM_ASSIGN(const Fd dir,
                 open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
-  return socket;
+  return connect_blocking_in(dir, ".s.PGSQL." + std::to_string(primary.pg_address.port));
 }
 
 Status request_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {

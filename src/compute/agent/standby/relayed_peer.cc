@@ -21,8 +21,7 @@ struct RelayExchange {
 Result<Fd> send_relay_frame(const std::string& frame, Timeout timeout) {
   if (is_sandboxed()) return call_gateway("relay " + frame.substr(sizeof(uint32_t)), timeout);
   HELIUM_ASSIGN(const Fd endpoints, open_file("..", O_PATH | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(endpoints, wire::kAgentsRelaySocket));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  HELIUM_ASSIGN(Fd socket, connect_blocking_in(endpoints, wire::kAgentsRelaySocket));
   HELIUM_TRY(send_all(socket, as_bytes(frame)));
   return socket;
 }
