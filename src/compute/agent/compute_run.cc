@@ -97,7 +97,7 @@ std::vector<StorageWait> ComputeRun::waits() const {
   std::vector<StorageWait> waits = role_->waits();
   if (bootstrapping_ && waits.empty())
     return {{"the timeline's initial state",
-             fmt::format("the pageserver at {}", to_string(read_services_.awaited_pageserver())), 0,
+             fmt::format("the pageserver at {}", to_string(read_services_.awaited_shard().pageserver)), 0,
              StorageWait::Delays::kPages}};
   if (!prepared_) return waits;
   for (StorageWait& wait : read_services_.waits()) waits.push_back(std::move(wait));

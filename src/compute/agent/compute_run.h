@@ -53,7 +53,7 @@ class ComputeRun {
   // Sets the routes (see PageClient). Any thread may call it at any time.
   void set_routes(const ShardRoutes& routes) { read_services_.set_routes(routes); }
   std::vector<ReadServices::ShardStatus> shards() const { return read_services_.shards(); }
-  uint32_t awaited_shard() const { return read_services_.awaited_shard(); }
+  uint32_t awaited_shard() const { return read_services_.awaited_shard().number; }
 
   // Returns the postgres command that this run will probably use, so that the process can be started early. Returns
   // nullopt if the command is not known yet. It becomes known early in prepare(), which then wakes the main loop. Any

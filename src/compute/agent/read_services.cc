@@ -113,16 +113,11 @@ std::vector<ReadServices::ShardStatus> ReadServices::shards() const {
   return shards;
 }
 
-HostPort ReadServices::awaited_pageserver() const {
+ReadServices::AwaitedShard ReadServices::awaited_shard() const {
   const MutexLock lock(mutex_);
   const auto oldest = client_ ? client_->oldest_outstanding() : std::nullopt;
-  return oldest ? oldest->pageserver : routes_.shards.front().pageservers.front();
-}
-
-uint32_t ReadServices::awaited_shard() const {
-  const MutexLock lock(mutex_);
-  const auto oldest = client_ ? client_->oldest_outstanding() : std::nullopt;
-  return oldest ? oldest->shard : 0;
+  if (!oldest) return {0, routes_.shards.front().pageservers.front()};
+  return {oldest->shard, oldest->pageserver};
 }
 
 void ReadServices::kill_postgres() {

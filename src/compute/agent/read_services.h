@@ -47,8 +47,11 @@ class ReadServices {
     bool is_connected = false;
   };
   std::vector<ShardStatus> shards() const;  // by number
-  HostPort awaited_pageserver() const;      // Returns that of the oldest outstanding request, or else that of shard 0.
-  uint32_t awaited_shard() const;           // Returns the number of that shard.
+  struct AwaitedShard {
+    uint32_t number = 0;
+    HostPort pageserver;
+  };
+  AwaitedShard awaited_shard() const;  // Returns that of the oldest outstanding request, or else shard 0.
 
   void kill_postgres();  // Kills every PostgreSQL process. One that is missed kills itself at its next file access.
   void cancel();         // Fails outstanding pageserver requests with kCanceled.

@@ -178,7 +178,7 @@ Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec) {
   return {};
 }
 
-Status apply_rights_at_start(PgConnection& connection, const EndpointSpec& spec) {
+Status apply_all_rights(PgConnection& connection, const EndpointSpec& spec) {
   if (!spec.owner_rights.applies_at_start) return {};
   HELIUM_TRY(apply_owner_rights(connection, spec));
   return apply_origin_rights(connection, spec);

@@ -37,6 +37,6 @@ Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec);
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name);
 
 // Calls apply_owner_rights() and apply_origin_rights(), unless the branch has only the operator's roles.
-Status apply_rights_at_start(PgConnection& connection, const EndpointSpec& spec);
+Status apply_all_rights(PgConnection& connection, const EndpointSpec& spec);
 
 }  // namespace helium::agent

@@ -156,7 +156,7 @@ Status StateSaver::adoption_status() {
 Status StateSaver::update_owner_rights() {
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(spec_.pg_address));
   // A change of a role can copy the parent's verifier to the WAL, so "clear_secrets" does this for such a copy.
-  if (!spec_.will_clear_secrets) HELIUM_TRY(apply_rights_at_start(connection, spec_));
+  if (!spec_.will_clear_secrets) HELIUM_TRY(apply_all_rights(connection, spec_));
   const MutexLock lock(mutex_);
   connection_ = std::move(connection);
   return {};

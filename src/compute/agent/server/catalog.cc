@@ -193,7 +193,7 @@ class CatalogChange {
     return oid != 0 ? drop_role_in_use(postgres_, oid) : Status();
   }
   Status clear_secrets() {
-    if (spec_.will_clear_secrets) HELIUM_TRY(apply_rights_at_start(connection_, spec_));
+    if (spec_.will_clear_secrets) HELIUM_TRY(apply_all_rights(connection_, spec_));
     return clear_inherited_secrets(postgres_, connection_);
   }
   Status clear_passwords() {
@@ -413,7 +413,7 @@ Status change_catalog(const EndpointSpec& spec, PgConnection& connection, std::s
       const auto is_set_to = [&](std::string_view value) {
         return std::ranges::count(settings, std::vector{fmt::format("{}={}", setting, value)}) > 0;
       };
-      if (is_set_to(id)) return spec.will_clear_secrets ? apply_rights_at_start(connection, spec) : Status();
+      if (is_set_to(id)) return spec.will_clear_secrets ? apply_all_rights(connection, spec) : Status();
       if (is_set_to(kTemplateFirstStart)) HELIUM_TRY(adopt_template(spec, connection, body.at("changes")));
     }
     for (const nlohmann::json& change : body.at("changes")) HELIUM_TRY(CatalogChange(spec, connection, change).apply());
