@@ -35,9 +35,10 @@ class MembershipChange {
  public:
   struct Config {
     ChangerId id;
-    uint64_t remove = 0;              // Id of the member to remove, or 0 to only add one.
-    wire::Member add;                 // The member to add.
-    bool abort = false;               // Revert an unfinished change to the old members.
+    uint64_t remove = 0;  // Id of the member to remove, or 0 to only add one.
+    wire::Member add;     // The member to add.
+    // Make no new change. Revert an unfinished one to the old members, and update members that missed the last one.
+    bool abort = false;
     std::vector<wire::Member> known;  // The safekeepers to contact first. Others are learned from responses.
   };
   explicit MembershipChange(Config config);

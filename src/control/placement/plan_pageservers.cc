@@ -95,6 +95,8 @@ class PageserverPlanner {
     });
   }
 
+  // A pageserver at which a shard was stuck gets none for a time. A return delay of 0 ends that at once, like the delay
+  // for a node that has returned.
   bool takes_shards(const Site& site) const {
     return site.takes_work() &&
            (policy_.return_delay == Millis() || planning_.history.stuck_pageservers.is_due(site.id(), planning_.now));
