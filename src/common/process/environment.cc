@@ -18,9 +18,18 @@ constexpr const char* kPassedNamesVariable = "HELIUM_PASS_VARIABLES";
 // These say where the system's locales and trusted certificates are.
 constexpr std::string_view kVariablesOfAllPrograms[] = {"LOCPATH", "SSL_CERT_DIR", "SSL_CERT_FILE"};
 
-constexpr std::string_view kVariablesOfHelium[] = {
-    "HELIUM_COLD",        "HELIUM_LOG",      "HELIUM_PG_USER", "HELIUM_POSTGRES_DIR", "HELIUM_STATE_SECONDS", "TMPDIR",
-    kPassedNamesVariable, "LD_LIBRARY_PATH", "ASAN_OPTIONS",   "TSAN_OPTIONS",        "UBSAN_OPTIONS"};
+constexpr std::string_view kVariablesOfHelium[] = {"HELIUM_COLD",
+                                                   "HELIUM_HANG_TIMEOUT_SECONDS",
+                                                   "HELIUM_LOG",
+                                                   "HELIUM_PG_USER",
+                                                   "HELIUM_POSTGRES_DIR",
+                                                   "HELIUM_STATE_SECONDS",
+                                                   "TMPDIR",
+                                                   kPassedNamesVariable,
+                                                   "LD_LIBRARY_PATH",
+                                                   "ASAN_OPTIONS",
+                                                   "TSAN_OPTIONS",
+                                                   "UBSAN_OPTIONS"};
 
 bool is_passed_to_all(std::string_view name) {
   const char* const passed = std::getenv(kPassedNamesVariable);

@@ -53,6 +53,11 @@ TEST_F(EnvironmentTest, HeliumsOwnVariablesDoNotReachPostgres) {
   EXPECT_THAT(restricted_environment({"HELIUM_PROXY_"}), Contains("HELIUM_PROXY_THREADS=2"));
 }
 
+TEST_F(EnvironmentTest, TheHangTimeoutReachesTheAgentThatWatchesPostgres) {
+  set("HELIUM_HANG_TIMEOUT_SECONDS", "0");
+  EXPECT_THAT(restricted_environment(), Contains("HELIUM_HANG_TIMEOUT_SECONDS=0"));
+}
+
 TEST_F(EnvironmentTest, TheOperatorCanPassMoreButCannotReplaceWhatHeliumSets) {
   set("HELIUM_PASS_VARIABLES", "PROJ_DATA,LD_PRELOAD,LC_ALL");
   for (const char* name : {"PROJ_DATA", "PROJ", "DATA", "LD_PRELOAD", "LC_ALL"}) set(name, "x");

@@ -94,7 +94,7 @@ void copy_agent_output(const Fd& pipe) {
 // Returns the variables that tune the agent. No other part of the environment enters the sandbox.
 std::vector<std::string> sandbox_environment() {
   std::vector<std::string> variables;
-  for (const char* name : {"HELIUM_LOG", "HELIUM_COLD", "HELIUM_STATE_SECONDS"}) {
+  for (const char* name : {"HELIUM_LOG", "HELIUM_COLD", "HELIUM_HANG_TIMEOUT_SECONDS", "HELIUM_STATE_SECONDS"}) {
     if (const char* value = std::getenv(name)) variables.push_back(fmt::format("{}={}", name, value));
   }
   pass_failpoints(FailpointScope::kSandboxes, variables);
