@@ -14,6 +14,7 @@
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
 #include "common/base/failpoint.h"
+#include "common/base/heap.h"
 #include "common/base/log.h"
 #include "common/base/pg_version.h"
 #include "common/base/quantity.h"
@@ -203,6 +204,7 @@ Result<int> run(Arguments arguments) {
 
 int main(int argc, char** argv) {
   raise_descriptor_limit();
+  limit_free_heap_memory();
   ::umask(0077);  // Other users must not read the pageserver's files.
   Arguments arguments;
   ProgramOptions app(
