@@ -79,6 +79,13 @@ def choose_victim(cluster, branch, rng, spared):
     return rng.choice([host for host in [cluster.host_of_endpoint(branch)] * 3 + [cluster.leader(), rng.choice(hosts)] if host in hosts])
 
 
+def fill_wal_buffer(client, filled_starts):
+    """Fills the 64 MB in which an agent keeps its newest WAL, once after each start. At the rate of the load, that would look like a leak."""
+    if (started_at := client.sql("SELECT pg_postmaster_start_time()")) not in filled_starts:
+        client.sql("SELECT count(pg_logical_emit_message(true, 'filler', repeat('x', 1 << 20))) FROM generate_series(1, 64)")
+        filled_starts.add(started_at)
+
+
 def run_chaos(cluster, temp_dir, seconds, spared=None, observe=lambda: None):
     """Injects faults for that long, except into the host `spared`, and checks all commits. A thread calls observe() every 2 s meanwhile."""
     seed = fault_seed()
@@ -108,7 +115,7 @@ def run_chaos(cluster, temp_dir, seconds, spared=None, observe=lambda: None):
     faults, splits, rounds = ZoneFaults(cluster, rng), SplitWorkload(cluster, branches, rng), 0
     end = time.monotonic() + seconds
     cluster.wait_until_redundant()
-    singles = rng.sample(FAULTS, len(FAULTS))
+    singles, filled_starts = rng.sample(FAULTS, len(FAULTS)), set()
     with running(writers, appenders), OutageProbe(cluster, branches[0]) as probe, repeating(observe, 2):
         wait_for_commits("before the faults")
         while (rounds := rounds + 1) and time.monotonic() < end:
@@ -128,6 +135,8 @@ def run_chaos(cluster, temp_dir, seconds, spared=None, observe=lambda: None):
             if rng.random() < 0.8:  # Otherwise the next fault interrupts the repair.
                 cluster.wait_until_up()
                 splits.finish()
+                if spared:
+                    fill_wal_buffer(ViaProxy(branches[1], spared), filled_starts)
         probe.audit()
         cluster.helium("cluster", "placement", "--return-delay", "0s")  # After so many failures, it would last for half an hour.
         cluster.wait_until_redundant()
