@@ -56,8 +56,9 @@ Daemon etcd_daemon(const state::ClusterDir& cluster, const state::NodeConfig& ow
                       "--pre-vote",
                       // The strict check refuses a learner while any member is down or has only just joined.
                       "--strict-reconfig-check=false", "--auto-compaction-mode=revision",
-                      "--auto-compaction-retention=1000", "--quota-backend-bytes=8589934592", "--snapshot-count=10000",
-                      "--logger=zap", "--log-level=error"};
+                      "--auto-compaction-retention=1000", "--quota-backend-bytes=8589934592",
+                      // etcd keeps the log entries since its last snapshot in memory, and 5,000 older ones.
+                      "--snapshot-count=1000", "--logger=zap", "--log-level=error"};
   daemon.add_credentials = [dir, address = daemon.status](std::vector<std::string>& argv) -> Status {
     HELIUM_ASSIGN(const std::string options, read_text_file(dir / kEtcdOptionsFile));
     HELIUM_ASSIGN(const std::string host, listen_address_of(address.host));
