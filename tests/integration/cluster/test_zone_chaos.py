@@ -112,7 +112,7 @@ def run_chaos(cluster, temp_dir, seconds, spared=None, observe=lambda: None):
             wait_for_progress(workload.acknowledged, 20, when, workload.state)
         print(f"{time.strftime('%T')}   commits {when} after {time.monotonic() - begin:.1f} s", flush=True)
 
-    faults, splits, rounds = ZoneFaults(cluster, rng), SplitWorkload(cluster, branches, rng), 0
+    faults, splits, rounds = ZoneFaults(cluster, rng, spared), SplitWorkload(cluster, branches, rng), 0
     end = time.monotonic() + seconds
     cluster.wait_until_redundant()
     singles, filled_starts = rng.sample(FAULTS, len(FAULTS)), set()

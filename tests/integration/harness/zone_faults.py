@@ -79,8 +79,9 @@ def repeating(action, pause):
 
 
 class ZoneFaults:
-    def __init__(self, cluster, rng):
-        self.cluster, self.network, self.rng = cluster, cluster.network, rng
+    def __init__(self, cluster, rng, spared=None):
+        """No link of the host `spared` breaks by itself, because that would make its leader hand over and restart."""
+        self.cluster, self.network, self.rng, self.spared = cluster, cluster.network, rng, spared
         self.tables = itertools.count()
 
     @contextlib.contextmanager
@@ -125,7 +126,7 @@ class ZoneFaults:
 
     @contextlib.contextmanager
     def broken_link(self, host):
-        other = self.rng.choice(self.others(host))
+        other = self.rng.choice([each for each in self.others(host) if each is not self.spared])
         self.network.block([host, other], [host, other])
         yield f"broken link between {host.name} and {other.name}"
         self.network.heal()
