@@ -4,9 +4,12 @@
 
 #include <algorithm>
 #include <charconv>
+#include <chrono>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <span>
+#include <thread>
+#include <utility>
 
 #include "common/base/lsn.h"
 #include "diff/base/job.h"
@@ -18,6 +21,9 @@ namespace helium::diff {
 namespace {
 
 constexpr size_t kPairsPerRequest = 10'000;
+// Once the pageserver has decided no pair for this long, the pending pairs count as other rows.
+constexpr auto kTimeWithoutProgressMax = std::chrono::seconds(30);
+constexpr auto kRetryDelay = std::chrono::milliseconds(100);
 
 constexpr const char* kDescribeLeaf = R"(
   SELECT coalesce(nullif(reltablespace, 0), dattablespace), d.oid, relfilenode,
@@ -87,9 +93,11 @@ Result<OtherRows> find_other_rows(const KeyInState& a, const KeyInState& b, std:
   });
   std::ranges::sort(pairs);
   OtherRows found;
-  for (size_t done = 0; done < pairs.size(); done += kPairsPerRequest) {
-    report_progress("keys", "checking whether changed rows have reused a key", done, pairs.size());
-    const auto batch = std::span(pairs).subspan(done, std::min(kPairsPerRequest, pairs.size() - done));
+  auto progress_at = std::chrono::steady_clock::now();
+  std::vector<TuplePair> batch;  // It begins with the pairs that the last response has left pending.
+  for (size_t taken = 0; taken < pairs.size() || !batch.empty();) {
+    report_progress("keys", "checking whether changed rows have reused a key", taken - batch.size(), pairs.size());
+    while (taken < pairs.size() && batch.size() < kPairsPerRequest) batch.push_back(pairs[taken++]);
     nlohmann::json request;
     HELIUM_ASSIGN(request["a"], describe_tuples(a.session, in_a, batch, &TuplePair::a));
     HELIUM_ASSIGN(request["b"], describe_tuples(b.session, in_b, batch, &TuplePair::b));
@@ -97,8 +105,18 @@ Result<OtherRows> find_other_rows(const KeyInState& a, const KeyInState& b, std:
     HELIUM_TRY(check_canceled());
     std::string matches = response.is_object() ? response.value("matches", "") : "";
     matches.resize(batch.size(), 'u');
-    for (size_t i = 0; i < batch.size(); ++i)
-      if (batch[i].has_equal_values ? matches[i] == 'd' : matches[i] != 's') found.ids.push_back(batch[i].id);
+    if (matches.find_first_not_of('p') != matches.npos)
+      progress_at = std::chrono::steady_clock::now();
+    else if (std::chrono::steady_clock::now() - progress_at < kTimeWithoutProgressMax)
+      std::this_thread::sleep_for(kRetryDelay);
+    else
+      matches.assign(batch.size(), 'd');
+    for (size_t i = 0; const TuplePair& pair : std::exchange(batch, {})) {
+      if (const char match = matches[i++]; match == 'p')
+        batch.push_back(pair);
+      else if (pair.has_equal_values ? match == 'd' : match != 's')
+        found.ids.push_back(pair.id);
+    }
     found.has_missing_tuple |= matches.contains('m');
   }
   std::ranges::sort(found.ids);

@@ -164,7 +164,8 @@ std::optional<Problem> explain_error(const SqlError& error, std::string_view act
     problem.kind = "constraint";
     problem.hint = origin == SqlOrigin::kMigration ? "Change the migration so that it also suits these rows."
                                                    : constraint_hint(error.sqlstate);
-  } else if (error.sqlstate == "42501") {
+  } else if (error.sqlstate == "42501" &&
+             !(origin == SqlOrigin::kScript && error.message.contains("row-level security"))) {
     problem.kind = "permission";
     problem.hint = "Merge as a role that owns the changed tables and sequences, and that may create schemas. "
                    "A merge is never a superuser, so make a change that needs one in the target yourself first.";

@@ -55,6 +55,11 @@ Status examine_other_contents(Session& a, Session& b, const PlanInput& input, Pl
         const std::optional<std::string> has_rows,
         try_read_line(b, fmt::format(kHasRowsOfUsers, quote_qualified(table.name.schema, table.name.name), oid)));
     if (has_rows == "t") *entry = {"table", entry->name, "It belongs to a new extension, and has rows of users."};
+    if (has_rows) continue;
+    HELIUM_ASSIGN(const std::optional<std::string> size,
+                  try_read_line(b, fmt::format("SELECT pg_relation_size({})", oid)));
+    if (table.kind != 'r' || size != "0")
+      *entry = {"table", entry->name, "It belongs to a new extension, and cannot be read."};
   }
   return {};
 }

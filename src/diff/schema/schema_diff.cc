@@ -8,6 +8,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "diff/base/queries.h"
 #include "diff/schema/changes.h"
 #include "diff/schema/read_catalog.h"
 #include "diff/schema/sql_text.h"
@@ -50,13 +51,11 @@ Status find_filled_columns(Session& session, Comparison& comparison) {
     if (column.kind != Kind::kColumn || matching.to_a[id] != kNone || index.parts[id].empty()) continue;
     if (b[column.parent].kind != Kind::kTable || is_inherited(column) || column.has("not null")) continue;
     if (index.missing_value(id) || std::ranges::none_of(index.partition_tree(column.parent), is_rewritten)) continue;
-    HELIUM_TRY(session.execute("SAVEPOINT filled_column"));
-    const Result<Row> row = session.query_one(fmt::format("SELECT NOT EXISTS (SELECT FROM {} WHERE num_nulls({}) = 1)",
-                                                          b.full_name(column.parent), identifier(column.name)));
     // The comparison of the rows reports a table that cannot be read.
-    if (!row && row.error().code != ErrorCode::kInvalid) return fail(row.error());
-    if (row && row->boolean(0)) column.details["filled"] = "yes";
-    HELIUM_TRY(session.execute("ROLLBACK TO filled_column; RELEASE filled_column"));
+    HELIUM_ASSIGN(const std::optional<std::string> has_null,
+                  try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} WHERE num_nulls({}) = 1)",
+                                                     b.full_name(column.parent), identifier(column.name))));
+    if (has_null == "f") column.details["filled"] = "yes";
   }
   return {};
 }

@@ -126,21 +126,29 @@ Status match_batch(RowsOfState& of_a, RowsOfState& of_b, std::vector<size_t> pos
   return {};
 }
 
+// Returns the LSN back to which the rows must be followed, or kLsnTooOld if the history cannot prove anything.
+Result<Lsn> find_floor_lsn(const TimelineState& a, const TimelineState& b, const TimelineState& fork,
+                           Clock::time_point deadline) {
+  HELIUM_ASSIGN(const PositionVersion position, last_position(fork));
+  for (const TimelineState& state : {a, b}) {
+    HELIUM_ASSIGN(const PositionVersion last, last_position(state));
+    if (last.value.next_full_xid >= position.value.next_full_xid + kMaxXidsAfterFork)
+      return fail(ErrorCode::kLsnTooOld, "too many transactions have followed the fork");
+  }
+  // A transaction that was open at the fork may have updated a row before it.
+  HELIUM_ASSIGN(const LateTransactions late, find_late_transactions(a, b, position, deadline));
+  if (late.count == 0) return fork.lsn;
+  HELIUM_ASSIGN(const std::optional<Lsn> floor_lsn, last_lsn_before(fork, late.oldest_full_xid));
+  return floor_lsn.value_or(fork.lsn);
+}
+
 // Sets the elements of `matches` that it can decide.
 Status match_each_row(const TuplesOfState& a, const TuplesOfState& b, const TimelineState& fork,
                       const ShardRequests& shards, std::vector<RowMatch>& matches) {
-  HELIUM_ASSIGN(const PositionVersion position, last_position(fork));
-  for (const TimelineState& state : {a.state, b.state}) {
-    HELIUM_ASSIGN(const PositionVersion last, last_position(state));
-    if (last.value.next_full_xid >= position.value.next_full_xid + kMaxXidsAfterFork) return {};
-  }
-  // A transaction that was open at the fork may have updated a row before it.
-  HELIUM_ASSIGN(const LateTransactions late, find_late_transactions(a.state, b.state, position, shards.deadline));
-  std::optional<Lsn> floor_lsn;
-  if (late.count > 0) {
-    HELIUM_ASSIGN(floor_lsn, last_lsn_before(fork, late.oldest_full_xid));
-  }
-  RowsOfState of_a(a, floor_lsn.value_or(fork.lsn), shards), of_b(b, floor_lsn.value_or(fork.lsn), shards);
+  const Result<Lsn> floor_lsn = find_floor_lsn(a.state, b.state, fork, shards.deadline);
+  if (!floor_lsn && floor_lsn.error().code == ErrorCode::kLsnTooOld) std::ranges::fill(matches, RowMatch::kUnknown);
+  if (!floor_lsn) return fail(floor_lsn.error());
+  RowsOfState of_a(a, *floor_lsn, shards), of_b(b, *floor_lsn, shards);
   constexpr size_t kRowsPerBatch = 1000;
   for (size_t first = 0; first < matches.size(); first += kRowsPerBatch) {
     std::vector<size_t> positions(std::min(kRowsPerBatch, matches.size() - first));
@@ -157,14 +165,14 @@ Result<std::vector<RowMatch>> match_rows(const TuplesOfState& a, const TuplesOfS
   if (a.tuples.size() != b.tuples.size())
     return fail(ErrorCode::kInvalid, "the two states must have equally many tuples");
   for (const TimelineState& state : {a.state, b.state}) HELIUM_TRY(check_readable(state));
-  std::vector<RowMatch> matches(a.tuples.size(), RowMatch::kUnknown);
-  if (const std::optional<TimelineState> fork = find_fork(a.state, b.state)) {
-    const ShardRequests shards{a.state.timeline->store()->ownership().striping, deadline, call_shard};
-    const Status matched = match_each_row(a, b, *fork, shards, matches);
-    HELIUM_TRY(shards.check_still_owned(a.state));
-    if (!matched && matched.error().code != ErrorCode::kTimeout && matched.error().code != ErrorCode::kLsnTooOld)
-      return fail(matched.error());
-  }
+  const std::optional<TimelineState> fork = find_fork(a.state, b.state);
+  std::vector<RowMatch> matches(a.tuples.size(), fork ? RowMatch::kPending : RowMatch::kUnknown);
+  if (!fork) return matches;
+  const ShardRequests shards{a.state.timeline->store()->ownership().striping, deadline, call_shard};
+  const Status matched = match_each_row(a, b, *fork, shards, matches);
+  HELIUM_TRY(shards.check_still_owned(a.state));
+  if (!matched && matched.error().code != ErrorCode::kTimeout && matched.error().code != ErrorCode::kLsnTooOld)
+    return fail(matched.error());
   return matches;
 }
 

@@ -35,7 +35,8 @@ struct TuplesOfState {
 enum class RowMatch : char {
   kSame = 's',
   kDifferent = 'd',
-  kUnknown = 'u',  // For example, the table was rewritten, the history has expired, or the deadline has passed.
+  kUnknown = 'u',  // For example, the table was rewritten, or the history has expired.
+  kPending = 'p',  // The search has reached its deadline or another limit first, so the caller must ask again.
   kMissing = 'm',  // One of the states does not have the tuple.
 };
 

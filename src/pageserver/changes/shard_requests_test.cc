@@ -70,6 +70,7 @@ class ShardedChanges : public TestTimeline {
   Result<nlohmann::json> serve(uint32_t number, const nlohmann::json& request) {
     ++requests_;
     HELIUM_TRY(before_request_(number));
+    if (number == slow_shard_) return nlohmann::json{{"limit", "it took too long"}};
     const auto state = [&](const char* name) {
       return TimelineState{shards_.at(number).get(), parse_lsn(request.at(name).at("lsn").get<std::string>()).value()};
     };
@@ -84,7 +85,7 @@ class ShardedChanges : public TestTimeline {
     const ColumnsByFile columns{{kRel.relnode, {{4, 4, true}}}};
     const TuplesOfState a{{shards_[0].get(), fork_lsn_}, {}, before, columns};
     const TuplesOfState b{{shards_[0].get(), next_start_}, std::move(merges), after, columns};
-    HELIUM_ASSIGN(const auto matches, match_rows(a, b, Clock::time_point::max(), call_));
+    HELIUM_ASSIGN(const auto matches, match_rows(a, b, deadline_, call_));
     std::string letters;
     for (const RowMatch each : matches) letters += static_cast<char>(each);
     return letters;
@@ -95,6 +96,8 @@ class ShardedChanges : public TestTimeline {
   uint32_t xid_ = 1000;
   Rows rows_, fork_rows_;
   Lsn fork_lsn_;
+  Clock::time_point deadline_ = Clock::time_point::max();
+  std::optional<uint32_t> slow_shard_;
   std::atomic<int> requests_{0};
   std::function<Status(uint32_t)> before_request_ = [](uint32_t) { return Status(); };
   const CallShard call_ = [this](uint32_t number, const nlohmann::json& request) { return serve(number, request); };
@@ -157,6 +160,14 @@ TEST_F(ShardedChanges, AChainIntoTheExpiredHistoryOfAnotherShardProvesNothing) {
   ASSERT_TRUE(shards_[0]->advance_gc_cutoff(end, 0));
   ASSERT_EQ(shards_[0]->oldest_lsn(), end);
   EXPECT_EQ(match({fork_rows_[0], fork_rows_[9]}, {rows_[0], rows_[9]}).value(), "us");
+}
+
+TEST_F(ShardedChanges, PairsThatASearchHasNotReachedArePendingAndNotUnknown) {
+  const Rows rows{fork_rows_[block_of(0)], fork_rows_[block_of(1)]};
+  slow_shard_ = 1;
+  EXPECT_EQ(match(rows, rows).value(), "sp");
+  deadline_ = {};
+  EXPECT_EQ(match(rows, rows).value(), "pp");
 }
 
 TEST_F(ShardedChanges, ASilentShardOrASplitIsAnError) {

@@ -18,20 +18,25 @@ namespace helium::pageserver {
 namespace {
 
 // A search occupies one of the API's few threads. One that takes longer than this reports that all blocks count, or
-// that the remaining rows differ.
+// that the remaining rows are pending.
 constexpr auto kSearchTimeout = std::chrono::seconds(20);
-// While this many searches run, another one gets the shorter time, so that other requests still find a thread.
+// While this many long searches run, another one gets the shorter time, so that other requests still find a thread.
 constexpr int kLongSearchesMax = 2;
 constexpr auto kBusySearchTimeout = std::chrono::seconds(1);
 constexpr auto kShardWalTimeout = std::chrono::seconds(30);
 
 struct RunningSearch {
-  RunningSearch() = default;
+  RunningSearch() {
+    if (!is_long) --long_count;
+  }
   RunningSearch(const RunningSearch&) = delete;
-  ~RunningSearch() { --count; }
+  ~RunningSearch() {
+    if (is_long) --long_count;
+  }
 
-  static inline std::atomic<int> count = 0;
-  const Clock::time_point deadline = Clock::now() + (++count <= kLongSearchesMax ? kSearchTimeout : kBusySearchTimeout);
+  static inline std::atomic<int> long_count = 0;
+  const bool is_long = ++long_count <= kLongSearchesMax;
+  const Clock::time_point deadline = Clock::now() + (is_long ? kSearchTimeout : kBusySearchTimeout);
 };
 
 // A request can plant a bug only in a pageserver that a test has started with Failpoint::kPlantedBugs.

@@ -79,6 +79,7 @@ class StockWal:
 
     def __init__(self, server):
         self.server, self.origins, self.newest = server, {}, {}
+        self.pairs_decided = itertools.repeat(None)  # How many pairs each response decides. The others are pending.
         self.lsn = server.value("SELECT pg_current_wal_insert_lsn()::text")
 
     def serve(self, diff_file):
@@ -95,8 +96,8 @@ class StockWal:
             before = (file, old_block or block, old)
             self.origins[file, block, new, xid] = self.newest[database, file, block, new] = self.newest.get((database, *before), before)
         a, b = ([tuple(line.split()[2:]) for line in request[side]["tuples"].splitlines()] for side in "ab")
-        return {"matches": "".join("s" if self.origins.get(x, x[:3]) == self.origins.get(y, y[:3]) else "d" if x[0] == y[0] else "u"
-                                   for x, y in zip(a, b))}
+        matches = "".join("s" if self.origins.get(x, x[:3]) == self.origins.get(y, y[:3]) else "d" if x[0] == y[0] else "u" for x, y in zip(a, b))
+        return {"matches": matches[:next(self.pairs_decided)].ljust(len(matches), "p")}
 
 
 def run_job(job, env=None):
@@ -145,7 +146,8 @@ class Fork:
         self.base = self.target
         self.diff_file = directory / f"{self.target.name}.diff"
         self.report_file = directory / f"{self.target.name}.report"
-        StockWal(server).serve(self.diff_file)
+        self.wal = StockWal(server)
+        self.wal.serve(self.diff_file)
         with server.connect() as connection:
             connection.execute("CREATE TEMPORARY TABLE marker ()")
             next_oid, next_xid = connection.execute(

@@ -286,6 +286,20 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     wait_for_clean_up(shop, snapshots=0)
 
 
+@pytest.mark.long
+def test_forced_row_security_does_not_leave_the_targets_rows_without_a_volatile_default(api, tmp_path):
+    main = api.project()
+    main.sql("""CREATE TABLE t (id int PRIMARY KEY); CREATE POLICY everyone ON t USING (true);
+                ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
+    dev, file = main.child(), tmp_path / "migration.sql"
+    file.write_text("ALTER TABLE t ADD code uuid DEFAULT gen_random_uuid()")
+    dev.sql(file.read_text())
+    main.sql("INSERT INTO t VALUES (1)")
+    assert "--migration FILE" in run(main, "merge", dev.id, "--yes", check=False).stderr
+    merge(dev, main, "--migration", str(file))
+    assert rows(main, "SELECT id, code IS NOT NULL FROM t") == [(1, True)]
+
+
 def check_merge_beside_an_open_transaction(main):
     main.sql("""CREATE TABLE note (id int PRIMARY KEY, edits int, parent int REFERENCES note) PARTITION BY RANGE (id);
                 CREATE TABLE rest PARTITION OF note DEFAULT; INSERT INTO note VALUES (1, 0), (2, 0);

@@ -2,6 +2,7 @@
 Method: the merge job on stock PostgreSQL, with that server running the same statements as the oracle.
 """
 
+import itertools
 import re
 
 import pytest
@@ -313,6 +314,28 @@ def test_values_that_cannot_be_written_block_the_merge(fork):
     f.merge(accept=["unmerged_changes"], resolutions=[resolve(conflict, "target")], **blocks)
 
 
+@pytest.mark.parametrize("statements", ["ALTER TABLE account ADD title text; UPDATE account SET title = role; ALTER TABLE account DROP role",
+                                        "ALTER TABLE account ALTER role TYPE varchar USING upper(role)"], ids=["moved", "converted"])
+def test_a_table_that_cannot_be_read_does_not_hide_moved_data_from_a_merge_of_the_schema(fork, statements):
+    f = fork(ACCOUNTS + "CREATE POLICY everyone ON account USING (true); ALTER TABLE account ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    assert "public.account, which could not be compared" in f.change(statements).blocked("missed_rows", rows=False)["message"]
+
+
+def test_a_new_table_of_an_extension_that_cannot_be_read_stops_the_merge_unless_it_is_empty(fork):
+    f = fork("CREATE EXTENSION citext").change([*(f"CREATE TABLE {name} (n int); ALTER EXTENSION citext ADD TABLE {name}" for name in ("job", "empty")),
+                                                "INSERT INTO job VALUES (1); REVOKE SELECT ON job, empty FROM CURRENT_USER"])
+    assert [each["object"] for each in f.problems("unmerged_changes") if "new extension" in each["message"]] == ["public.job"]
+
+
+@pytest.mark.long
+def test_rows_that_the_pageserver_never_decides_count_as_a_reuse_although_their_values_are_equal(fork):
+    f = fork(ACCOUNTS)
+    f.wal.pairs_decided = itertools.repeat(0)
+    f.change("UPDATE account SET role = role WHERE id = 1", "DELETE FROM account WHERE id = 1")
+    f.wal.pairs_decided = itertools.repeat(None)
+    f.blocked("changed_key")
+
+
 def test_a_property_that_the_generator_does_not_know_stops_the_merge(fork):
     f = fork("""CREATE EXTENSION citext; CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
                 CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
@@ -433,6 +456,7 @@ def test_neither_equal_values_nor_a_rule_nor_a_resolution_hides_a_reused_key(for
     f = fork("".join(f"CREATE TABLE {name} (id int PRIMARY KEY, n int); INSERT INTO {name} VALUES (1, 0), (2, 0);" for name in cases) +
              """CREATE TABLE child (plain int REFERENCES referenced, late int, input int,
                                     output int GENERATED ALWAYS AS (input) STORED REFERENCES computed)""")
+    f.wal.pairs_decided = itertools.cycle([0, 1, None])  # A busy pageserver must not hide one either.
     f.change(*(";".join(each[i].format(name) for name, each in cases.items()) for i in ((0, 1) if side == "source" else (1, 0))))
     options = {"default_choice": "source", "rules": rules(n="once")}
     problems = f.problems("changed_key", accept=["missed_rows"], **options)

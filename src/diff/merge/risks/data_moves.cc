@@ -24,6 +24,7 @@ class MoveFinder {
 
   Result<DataMoves> run() && {
     result_.drops_data = signs_.drops_data;
+    result_.may_convert = !signs_.retyped_columns.empty() || !signs_.rewritten_columns.empty();
     for (const ObjectId column : signs_.columns_with_new_sequence)
       add(DataMove::Kind::kConverted, in_base(source_[column].parent), "gave a new sequence to", column);
     std::map<uint32_t, ObjectId> tables;

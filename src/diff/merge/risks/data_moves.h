@@ -34,6 +34,7 @@ struct DataMoves {
   std::vector<DataMove> moves;
   std::set<schema::ObjectId> converted_columns;  // in the source. They also include the columns of a replaced enum.
   bool drops_data = false;                       // The source has dropped a table or a column.
+  bool may_convert = false;                      // It has changed the type of a column, or rewritten one.
 };
 
 // Removes the zeros that only a larger scale adds to the text of a number. It is pure.

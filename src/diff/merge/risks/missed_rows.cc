@@ -119,6 +119,10 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
     if (move.kind == DataMove::Kind::kConverted || (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
       texts.push_back(move.text);
   }
+  for (const NotCompared& entry : summary_.not_compared) {
+    if (entry.kind == "table" && (moves_.drops_data || moves_.may_convert))
+      texts.push_back(fmt::format("may have changed the rows of {}, which could not be compared", entry.name));
+  }
   if (texts.empty()) return;
   add_risk(input_, outcome,
            {.kind = kMissedRows,
