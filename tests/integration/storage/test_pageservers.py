@@ -13,8 +13,9 @@ import urllib.error
 
 import pytest
 
-from harness.cluster import freeze, link_cached_initdb_images, parse_lsn, wait_until
+from harness.cluster import freeze, frozen, link_cached_initdb_images, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
+from harness.s3_fixtures import s3_options
 
 pytestmark = pytest.mark.cold
 needs_empty_second = pytest.mark.one_shard("pageserver 2 must be empty at first")
@@ -142,6 +143,23 @@ def test_an_attach_that_arrives_after_its_move_was_canceled_is_undone(two):
     two.start()
     two.check_only_at(1)
     two.branch("kid")
+
+
+@pytest.mark.long
+@needs_empty_second
+def test_a_target_that_hangs_during_the_attach_does_not_block_the_project(s3_server, make_cluster_of, temp_dir):
+    two = make_cluster_of(TwoPageservers, init_options=s3_options(s3_server, temp_dir))
+    s3_server.inject("stall", "PUT .*/claims/")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        move = pool.submit(two.migrate, 2, check=False)
+        wait_until(lambda: s3_server.injected, what="the target's claim")
+        with frozen(two.pid("ps2")):
+            assert "The migration is unfinished" in move.result().stderr
+            two.migrate(1)
+            two.branch("kid")
+    s3_server.heal()
+    two.start()
+    two.check_only_at(1)
 
 
 @pytest.mark.long

@@ -19,6 +19,10 @@
 namespace helium::control {
 namespace {
 
+// A planned attach holds locks that other changes of the tenant need, so it must not wait long for a pageserver that
+// hangs. A slow attach continues in the pageserver, and the next attempt finds it finished.
+constexpr Timeout kPlannedAttachTimeout = std::chrono::minutes(2);
+
 using TimelineEnds = std::map<TimelineId, Lsn>;
 
 // Returns the readable LSN of each timeline that is not broken at this pageserver.
@@ -121,7 +125,8 @@ Status begin_move_and_attach(state::Cluster& cluster, const ShardId& id, uint64_
   }
   {
     const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
-    const Status attached = clients::attach_shard(cluster, id, target);
+    const Status attached =
+        clients::attach_shard(cluster, id, target, source_serves ? kPlannedAttachTimeout : clients::kBulkTimeout);
     if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_new)) return attached;
   }
   HELIUM_TRY(update_moving_shard(cluster, id, target, &state::ShardConfig::finish_move));
@@ -283,7 +288,7 @@ Status drop_shard_at(state::Cluster& cluster, const ShardId& id, uint64_t pagese
     print_progress(
         "pageserver {} attached {} after that migration was canceled; attaching it to pageserver {} again ...",
         pageserver, cluster.config.shard_name(id), shard.pageserver);
-    const Status attached = clients::attach_shard(cluster, id, shard.pageserver);
+    const Status attached = clients::attach_shard(cluster, id, shard.pageserver, kPlannedAttachTimeout);
     dropped = attached ? drop() : fail(attached.error());
   }
   if (!dropped) {
