@@ -543,7 +543,12 @@ Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   HELIUM_TRY(check_active());
   const Result<TenantConfig> before = config();
   if (!before && before.error().code != ErrorCode::kCorrupt) return before;
-  HELIUM_ASSIGN(const TenantConfig after, apply_config_changes(before.value_or(TenantConfig()), json_text));
+  // The default retention period could be shorter than the lost one, and would remove history.
+  constexpr TenantConfig kLost{.pitr_interval_seconds = UINT64_MAX};
+  HELIUM_ASSIGN(const TenantConfig after, apply_config_changes(before.value_or(kLost), json_text));
+  if (after.pitr_interval_seconds == kLost.pitr_interval_seconds)
+    return fail(ErrorCode::kInvalid, "the tenant's settings are damaged, so its retention period is unknown",
+                "Set the retention period too.");
   HELIUM_TRY(stores_.write_config(as_bytes(encode(after))));
   const MutexLock lock(mutex_);
   return config_ = after;

@@ -362,6 +362,17 @@ TEST_F(Owners, AnUnreadableIndexStopsAllHistoryExpiry) {
   EXPECT_TRUE(tenant->expire_history(INT32_MAX).has_value());
 }
 
+TEST_F(Owners, DamagedSettingsAreNotReplacedByTheDefaultRetentionPeriod) {
+  std::ofstream(Tenant::dir(options_, tenant_) / "config") << "damaged";
+  const auto a = start("a");
+  const auto config = [&] { return (*a->tenant(tenant_))->config(); };
+  ASSERT_TRUE(eventually([&] { return a->find(root_id_) && config().error().code == ErrorCode::kCorrupt; }));
+  EXPECT_FALSE((*a->tenant(tenant_))->change_config(R"({"pitr_max_bytes": 1})"));
+  EXPECT_FALSE(config());
+  EXPECT_TRUE((*a->tenant(tenant_))->change_config(R"({"pitr_interval_seconds": 5})"));
+  EXPECT_TRUE(config() == TenantConfig{5});
+}
+
 TEST_F(Owners, MaintenanceReleasesMemoryAndExpiresHistory) {
   options_.memory_bytes = 1;
   options_.gc_period = {};
