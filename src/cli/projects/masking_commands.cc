@@ -80,8 +80,10 @@ struct BranchRules {
   Status store(const json& rules, const std::string& message) const {
     HELIUM_ASSIGN(const json response,
                   project.api.change("PATCH", path + "/masking_rules", {{"masking_rules", rules}}));
-    const json copies = project.api.get(project.path + "/branch_copies").value_or(json::object());
-    for (const json& each : copies.value("copies", json::array()))
+    const Result<json> copies = project.api.get(project.path + "/branch_copies");
+    if (!copies)
+      print_progress("warning: could not list the copies of this branch. One that refreshes keeps its own rules.");
+    for (const json& each : copies ? copies->value("copies", json::array()) : json::array())
       if (each.contains("refresh") && path.ends_with("/" + field_text(each, "source_branch_id")))
         print_progress(
             "warning: branch '{0}' refreshes with its own rules, which have not changed. Repeat the command with --branch {0}.",

@@ -145,6 +145,14 @@ def check_masked_shop(shop, masked):
     masked.sql("ALTER EXTENSION citext UPDATE")
 
 
+@pytest.mark.long
+def test_the_logged_partitions_of_an_unlogged_table_are_copied(api, outside):
+    source = api.project(pg_version=15)
+    source.sql("CREATE UNLOGGED TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE rest PARTITION OF t DEFAULT; INSERT INTO t VALUES (1)")
+    store_rules(source, rule("t.n", "keep"))
+    assert Copy(source, outside).branch().sql("SELECT count(*) FROM t") == 1
+
+
 def test_the_copy_has_the_schema_and_masked_rows(shop, copy):
     masked = copy.branch()
     check_masked_shop(shop, masked)

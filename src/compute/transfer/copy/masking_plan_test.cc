@@ -261,9 +261,10 @@ TEST(RowMasker, ReadsOnlyWhatItNeedsAndEscapesConstants) {
   EXPECT_EQ(out, "\\N\n");
 }
 
-RestoreErrors errors_of(const std::string& entry, const std::string& message) {
+RestoreErrors errors_of(const std::string& entry, const std::string& message,
+                        const std::string& last_line = "pg_restore: warning: errors ignored on restore: 1") {
   std::istringstream log("pg_restore: from TOC entry 12; 2606 16390 " + entry +
-                         " owner\npg_restore: error: could not execute query: ERROR:  " + message + "\n");
+                         " owner\npg_restore: error: could not execute query: ERROR:  " + message + "\n" + last_line);
   return read_restore_errors(log, true);
 }
 
@@ -273,6 +274,11 @@ TEST(RestoreLog, AnErrorQuotesNoValue) {
   EXPECT_EQ(errors_of("INDEX i", "could not create unique index \"i\"\nDETAIL:  Key (a, b)=(secret, 1) is duplicated.")
                 .failure,
             "could not create INDEX i: could not create unique index \"i\" (columns: a, b)");
+}
+
+TEST(RestoreLog, AnOmittedObjectDoesNotHideThatTheRestoreWasInterrupted) {
+  EXPECT_EQ(errors_of("EVENT TRIGGER e", "permission denied").failure, "");
+  EXPECT_EQ(errors_of("EVENT TRIGGER e", "permission denied", "").failure, "pg_restore did not finish");
 }
 
 TEST(RestoreLog, OnlySomeObjectsMayBeLeftOut) {

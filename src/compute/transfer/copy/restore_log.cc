@@ -38,7 +38,9 @@ RestoreErrors read_restore_errors(std::istream& log, bool has_rows) {
   constexpr size_t kTextBytes = 300;
   RestoreErrors errors;
   std::string entry = "the schema";
+  bool is_complete = false;
   for (std::string line; std::getline(log, line);) {
+    is_complete |= line.starts_with("pg_restore: warning: errors ignored on restore");
     if (line.starts_with(kEntry)) {
       entry = without_ids(std::string_view(line).substr(kEntry.size(), kTextBytes));
       entry = entry.substr(0, entry.rfind(' '));  // The last word is the owner.
@@ -62,6 +64,7 @@ RestoreErrors read_restore_errors(std::istream& log, bool has_rows) {
       errors.failure += " (columns: " + line.substr(kKey.size(), line.find(")=(") - kKey.size()) + ")";
     break;
   }
+  if (errors.failure.empty() && !is_complete) errors.failure = "pg_restore did not finish";
   return errors;
 }
 

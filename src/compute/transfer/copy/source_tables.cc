@@ -13,7 +13,7 @@ constexpr const char* kWithTables = R"(
   WITH RECURSIVE configuration AS (
     SELECT id, filter FROM pg_extension, unnest(extconfig, extcondition) u (id, filter)),
   tables AS (
-    SELECT c.oid, nspname, relname, relpersistence FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    SELECT c.oid, nspname, relname, relkind, relpersistence FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p') AND NOT relispartition AND {0}
       AND (c.oid IN (SELECT id FROM configuration) OR
            c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'))),
@@ -23,8 +23,9 @@ constexpr const char* kWithTables = R"(
     SELECT root, inhrelid FROM members m JOIN pg_inherits ON inhparent = m.oid JOIN pg_class c ON c.oid = inhrelid
     WHERE relispartition))";
 
+// Before PostgreSQL 18, a partitioned table can be declared unlogged, although its partitions are logged.
 constexpr const char* kSelectTables = R"(
-  SELECT t.oid, nspname, relname, relpersistence = 'u', id IS NOT NULL, filter
+  SELECT t.oid, nspname, relname, relkind = 'r' AND relpersistence = 'u', id IS NOT NULL, filter
   FROM tables t LEFT JOIN configuration ON id = t.oid ORDER BY nspname, relname)";
 
 // Only a copy needs the sizes. On a primary, reading one would wait for the table's lock.
