@@ -97,10 +97,13 @@ Status ScratchCopy::check_manifest() const {
   std::vector<ManifestFile> files;
   uint64_t bytes = 0;
   std::ifstream manifest(pgdata_ / "backup_manifest");
+  bool is_complete = false;
   for (std::string line; std::getline(manifest, line);) {
+    is_complete |= line.starts_with("\"Manifest-Checksum\"");  // PostgreSQL writes this line last.
     if (auto file = parse_manifest_line(line); file && is_needed(file->path))
       bytes += files.emplace_back(std::move(*file)).bytes;
   }
+  if (!is_complete) return fail(ErrorCode::kCorrupt, "backup_manifest is incomplete", "Take the backup again.");
   Progress progress("Comparing with backup_manifest", bytes);
   for (const ManifestFile& file : files) {
     HELIUM_ASSIGN(const bool matches, matches_manifest(pgdata_, file, progress));

@@ -119,6 +119,8 @@ def test_damaged_sources_and_imports_that_would_modify_the_source_are_refused(cl
     assert "-X stream" in refusal(cluster, tars)
     (tars / "base.tar").write_bytes((tars / "base.tar").read_bytes().replace(b"a needle", b"a noodle"))
     assert "does not match backup_manifest" in refusal(cluster, tars)
+    (tars / "backup_manifest").write_bytes(b"")
+    assert "backup_manifest is incomplete" in refusal(cluster, tars)
     next(tars.glob("1*.tar")).unlink()
     assert "files of tablespace" in refusal(cluster, tars)
     (source.data / "global" / "1").symlink_to("/etc/passwd")
