@@ -40,9 +40,9 @@ Result<json> remove_from_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
   json result{{"error", ""}, {"accepts_writes", false}};
   if (order.options.mode == wire::SourceMode::kLogical) {
-    const Result<bool> has_new_rows = logical::remove_from_source(order);
-    return json{{"error", has_new_rows ? "" : has_new_rows.error().message},
-                {"accepts_writes", has_new_rows.value_or(false)}};
+    bool has_new_rows = false;
+    const Status removed = logical::remove_from_source(order, has_new_rows);
+    return json{{"error", removed ? "" : removed.error().message}, {"accepts_writes", has_new_rows}};
   }
   const auto remove_on = [&](const Parameters& host) -> Status {
     HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options, host));

@@ -106,16 +106,17 @@ Status drop_slot(Session& source, const std::string& slot) {
   return {};
 }
 
-Result<bool> remove_from_source(const wire::SourceOrder& order) {
+Status remove_from_source(const wire::SourceOrder& order, bool& has_new_rows) {
   const std::string& slot = order.slot;
   HELIUM_ASSIGN(const SessionPointer source, open_source(order.options));
+  const Result<uint64_t> written_rows = count_written_rows(*source);
+  has_new_rows = written_rows && *written_rows > order.written_rows;
   HELIUM_TRY(drop_slot(*source, slot));
   HELIUM_TRY(drop_slot(*source, slot + "_snapshot"));
   HELIUM_TRY(
       source->execute(kAllowWrites + fmt::format("DROP SCHEMA IF EXISTS {0} CASCADE; DROP PUBLICATION IF EXISTS {0}",
                                                  quote_identifier(slot))));
-  HELIUM_ASSIGN(const uint64_t written_rows, count_written_rows(*source));
-  return written_rows > order.written_rows;
+  return written_rows ? Status() : fail(written_rows.error());
 }
 
 }  // namespace helium::follower::logical

@@ -26,8 +26,8 @@ Result<std::vector<std::string>> unpublish_tables_without_identity(Session& sour
 // Ends the session that uses the slot, and drops the slot if it exists.
 Status drop_slot(Session& source, const std::string& slot);
 
-// Drops the slot and all other objects. It can be repeated. Returns whether rows were written after the order's
-// cutover.
-Result<bool> remove_from_source(const wire::SourceOrder& order);
+// Drops the slot and all other objects. It can be repeated. It sets `has_new_rows` if rows were written after the
+// order's cutover, even if it then fails.
+Status remove_from_source(const wire::SourceOrder& order, bool& has_new_rows);
 
 }  // namespace helium::follower::logical

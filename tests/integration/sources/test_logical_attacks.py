@@ -63,6 +63,18 @@ def test_a_cutover_notices_late_writes_and_names_all_losses(api, service, follow
     assert all(each in refusal for each in ("Large objects", "public.cache", "public.broken")), refusal
 
 
+def test_late_writes_are_reported_although_the_publication_cannot_be_dropped(service, follow):
+    service.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    copy = follow()
+    copy.catch_up()
+    [(name,)] = service.sql("SELECT pubname FROM pg_publication")
+    service.sql("ALTER DATABASE shop SET default_transaction_read_only = on")
+    copy.main.command("cutover")
+    wait_until(lambda: service.sql("SELECT pubname FROM pg_publication") == [], 60)
+    service.admin.sql(f"SET TRANSACTION READ WRITE; CREATE PUBLICATION {name}; INSERT INTO t VALUES (1)")
+    copy.main.wait_for(lambda status: "after the cutover" in status["error"], "the late write")
+
+
 def test_a_locked_table_does_not_keep_others_published(service, follow):
     service.sql("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
     copy = follow()

@@ -83,6 +83,7 @@ def test_a_cutover_survives_a_crash_and_reports_a_restarted_source(own_api, serv
     source.stop("immediate")
     main.wait_for(lambda status: "refused" in status["error"], "the loss of the source")
     assert "shut down cleanly" in own_api.send("POST", path, {})[1]["message"]
+    assert "could not check the source again" in main.command("cutover", "--rehearse")
 
     source.start().sql("INSERT INTO t VALUES (2)")
     main.catch_up(source)

@@ -265,9 +265,13 @@ void plan_running_primary(Call& call, control::Operation& operation, const state
 // Starts a child that expires after a day, and renews the list of what a cutover changes.
 void rehearse_cutover(Call& call, sources::Source& source) {
   const auto check = sources::check_source(call.cluster, or_throw(sources::full_order(call.cluster, source)));
-  if (check && check->system_id == source.check.system_id)
-    or_throw(sources::update_source(call.cluster, source,
-                                    [&] { return source.check.problems = check->problems, Status(); }));
+  const bool is_checked = check && check->system_id == source.check.system_id;
+  std::vector<wire::SourceProblem> problems = is_checked ? check->problems : source.check.problems;
+  // A cutover that is repeated after the source has stopped must still be possible.
+  const wire::SourceProblem unchecked{"cutover_unchecked", wire::ProblemLevel::kNote,
+                                      "Helium could not check the source again, so this list may be out of date."};
+  if (!is_checked && std::ranges::count(problems, unchecked) == 0) problems.push_back(unchecked);
+  or_throw(sources::update_source(call.cluster, source, [&] { return source.check.problems = problems, Status(); }));
   if (source.is_logical()) {
     or_throw(sources::check_is_complete(source, sources::observe_source(source.tenant).report));
     or_throw(sources::update_source(call.cluster, source,
