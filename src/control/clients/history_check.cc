@@ -213,6 +213,10 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
     for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
   }
   const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, members, pageserver, responses);
+  if (verdict.kind == HistoryVerdict::Kind::kConsistent && verdict.donor_id == 0 && timeline.has_wal())
+    return fail(
+        ErrorCode::kUnavailable,
+        fmt::format("too few safekeepers of branch '{}' have responded to compare their WAL", timeline.branch_name));
   if (verdict.kind == HistoryVerdict::Kind::kConsistent) return without_value(on_all_shards);
   if (verdict.kind == HistoryVerdict::Kind::kConflict && !on_all_shards)
     return fail(ErrorCode::kExists,

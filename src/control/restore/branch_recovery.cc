@@ -57,8 +57,9 @@ Status set_closed(state::Cluster& cluster, const TenantTimelineId& id, bool is_c
 }
 
 // Replaces the timeline with a successor. It stays closed until then, so that no primary commits on it if its
-// safekeepers come back.
-Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id, bool skips_damaged) {
+// safekeepers come back. `expected` is what the caller has found, and the operator may rely on that WAL.
+Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id, const WalCopies& expected,
+                             bool skips_damaged) {
   {
     // The lock waits for a launch that is in progress, so that its compute is stopped below.
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_timeline(cluster, id.timeline));
@@ -75,6 +76,12 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
   if (copies.is_complete) {
     print_line("Most safekeepers have the branch again, so nothing is lost");
     return set_closed(cluster, id, false);
+  }
+  for (const uint64_t holder : expected.holders) {
+    if (std::ranges::count(copies.holders, holder) > 0) continue;
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("safekeeper {} has WAL of the branch, but has stopped responding", holder),
+                "No WAL was given up. Run this command again when the safekeeper responds, or if it is lost too.");
   }
   HELIUM_TRY(upload_surviving_wal(cluster.config, id, copies));
   std::vector<TimelineId> others;
@@ -178,7 +185,7 @@ Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool 
                 "nothing. Otherwise run this command with --accept-loss, which also drops the branch's replication "
                 "slots.");
   }
-  return continue_on_successor(cluster, id, skips_damaged);
+  return continue_on_successor(cluster, id, copies, skips_damaged);
 }
 
 Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const std::string& branch_name,
@@ -194,7 +201,7 @@ Status adopt_timeline(state::Cluster& cluster, const TenantTimelineId& id, const
     HELIUM_TRY(attach_stored_shards(cluster, id.tenant));
   const state::TimelineConfig timeline = *cluster.config.find_timeline(id);
   HELIUM_ASSIGN(const WalCopies copies, find_wal_copies(cluster, id.tenant, timeline, IfStopped::kFail));
-  if (!copies.is_complete) return continue_on_successor(cluster, id, skips_damaged);
+  if (!copies.is_complete) return continue_on_successor(cluster, id, copies, skips_damaged);
   Recovery recovery{.timeline = id.timeline, .generation = copies.membership.generation};
   for (const wire::Member& member : copies.membership.members) recovery.members.push_back(member.id);
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {

@@ -130,6 +130,18 @@ def test_a_scrub_repairs_only_from_intact_copies_and_only_as_the_owner(make_clus
 
 
 @pytest.mark.long
+def test_a_safekeeper_without_the_branch_does_not_hide_that_the_others_are_silent(make_cluster_of):
+    cluster = make_cluster_of(QuorumCluster)
+    suspend_and_upload(cluster, cluster.api.project())
+    for number in "123":
+        cluster.helium("safekeeper", "stop", number)
+    for timeline in cluster.repo.glob("safekeepers/sk3/" + "/".join(["[0-9a-f]" * 32] * 2)):
+        shutil.rmtree(timeline)
+    cluster.helium("safekeeper", "start", "3")
+    assert "no safekeeper has confirmed its end" in failure(cluster, "cluster", "scrub")
+
+
+@pytest.mark.long
 def test_a_drill_has_no_side_effect_and_finds_a_wrong_index(s3_server, make_cluster_of, temp_dir):
     store = s3_options(s3_server, temp_dir)
     cluster = make_cluster_of(ControlPlaneCluster, init_options=store)

@@ -1,6 +1,8 @@
 """The backup of the control plane's state, `helium cluster restore`, and `helium timeline recover` and `adopt`."""
 
 import datetime
+import fcntl
+import hashlib
 import itertools
 import json
 import os
@@ -8,6 +10,7 @@ import random
 import re
 import shutil
 import signal
+import subprocess
 import threading
 import time
 import urllib.request
@@ -288,6 +291,19 @@ def test_damaged_branches_can_be_skipped_and_do_not_spoil_later_backups(make_clu
     assert "run 'helium cluster restore'" in mistake.stderr
 
 
+def recover_while_stopping(cluster, timeline_id, safekeeper):
+    """Stops the safekeeper after the command has found its copy. The timeline's lock (common/state/work_lock.cc) delays the command."""
+    offset = int.from_bytes(hashlib.sha256(f"timeline {timeline_id}".encode()).digest()[:8], "little") >> 2
+    with (cluster.repo / "work_locks").open("r+") as locks:
+        fcntl.lockf(locks, fcntl.LOCK_EX, 1, offset)
+        command = subprocess.Popen([cluster.bin / "helium", "timeline", "recover", "main", "--accept-loss"], stderr=subprocess.PIPE, text=True,
+                                   env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)})
+        assert any("other work on timeline" in line for line in command.stderr)
+        cluster.helium("safekeeper", "stop", safekeeper)
+    with command:
+        return command.stderr.read()
+
+
 @pytest.mark.cold
 def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_cluster, temp_dir):
     store = ["--object-store", str(temp_dir / "store")]
@@ -314,6 +330,8 @@ def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_clus
         cluster.start_daemon(name)
     assert "helium timeline recover main" in cluster.run("doctor", check=False).stdout
     assert re.search(r"only safekeeper 3 .* committed up to .*--accept-loss", refusal(cluster, "timeline", "recover", "main"), re.S)
+    assert "has stopped responding" in recover_while_stopping(cluster, main.timeline_id, "3")
+    cluster.helium("safekeeper", "start", "3")
     assert LOST in cluster.helium("timeline", "recover", "main", "--accept-loss")
     cluster.helium("start")
     main.sql("INSERT INTO t VALUES (102)")

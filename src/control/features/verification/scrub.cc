@@ -149,6 +149,7 @@ class Scrub {
     return check.damaged;
   }
 
+  // Returns kNotFound only if no member has the timeline.
   Status post_to_any_member(const TenantTimelineId& id, const std::string& path, const std::string& body,
                             Timeout timeout) const {
     const state::TimelineConfig* timeline = config_.find_timeline(id);
@@ -156,9 +157,10 @@ class Scrub {
     for (const uint64_t member : timeline != nullptr ? timeline->members : std::vector<uint64_t>()) {
       const state::SafekeeperConfig* safekeeper = config_.find_safekeeper(member);
       if (safekeeper == nullptr || safekeeper->role == state::SafekeeperRole::kRetired) continue;
-      status = without_value(http::expect_ok(http::request(config_.direct_address(*safekeeper).http(), "POST",
-                                                           clients::timeline_path(id) + path, body, timeout)));
-      if (status) break;
+      Status posted = without_value(http::expect_ok(http::request(config_.direct_address(*safekeeper).http(), "POST",
+                                                                  clients::timeline_path(id) + path, body, timeout)));
+      if (posted) return {};
+      if (status.error().code == ErrorCode::kNotFound) status = std::move(posted);
     }
     return status;
   }
