@@ -18,7 +18,8 @@ namespace {
 
 // The old cluster key would decrypt a new data key too.
 Status check_no_cluster_key_rotation(const state::Cluster& cluster) {
-  if (!backup::is_cluster_key_rotating(cluster)) return {};
+  HELIUM_ASSIGN(const bool is_rotating, backup::is_cluster_key_rotating(cluster));
+  if (!is_rotating) return {};
   return fail(ErrorCode::kInvalid, "the cluster key is being rotated",
               "Run 'helium cluster rotate-key --finish FILE' first.");
 }

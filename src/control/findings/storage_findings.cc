@@ -5,6 +5,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/node_calls.h"
+#include "common/state/error_codes.h"
 #include "control/features/backup/cluster_keys.h"
 #include "control/features/backup/restore_record.h"
 #include "control/features/backup/state_upload.h"
@@ -104,7 +105,8 @@ void add_backup_findings(const state::Cluster& cluster, const clients::RecoveryP
   add_verification_findings(cluster, findings);
   if (findings.check("state_mismatch", backup::check_restore_is_finished(cluster)) && backup::is_expiry_paused(cluster))
     findings.add("unfinished_change", kUnconfirmedRestore);
-  if (backup::is_cluster_key_rotating(cluster))
+  if (const Result<bool> is_rotating = backup::is_cluster_key_rotating(cluster);
+      findings.check("state_mismatch", without_value(is_rotating)) && *is_rotating)
     findings.add("unfinished_change",
                  "the rotation of the cluster key is unfinished. Save the output of 'helium cluster key --new', "
                  "and run 'helium cluster rotate-key --finish FILE'.");

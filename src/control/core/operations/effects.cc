@@ -147,7 +147,7 @@ void wait_for_standbys(const state::Cluster& cluster, const Endpoint& primary) {
 }
 
 Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, const Step& step) {
-  const Result<Endpoint> endpoint = find_endpoint(cluster, step.endpoint);
+  HELIUM_ASSIGN(const std::optional<Endpoint> endpoint, unless_missing(find_endpoint(cluster, step.endpoint)));
   const bool exists = endpoint && endpoint->tenant == tenant;
   const bool stops = step.kind == StepKind::kSuspend || step.kind == StepKind::kRemoveEndpoint;
   if (stops && exists && endpoint->is_primary() && endpoint->api_settings.is_disabled)

@@ -45,8 +45,9 @@ Result<ClusterKey> load_cluster_key(const state::Cluster& cluster) {
   return std::move(keys.current);
 }
 
-bool is_cluster_key_rotating(const state::Cluster& cluster) {
-  return load_cluster_keys(cluster).value_or(ClusterKeys()).is_rotating();
+Result<bool> is_cluster_key_rotating(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::optional<ClusterKeys> keys, unless_missing(load_cluster_keys(cluster)));
+  return keys && keys->is_rotating();
 }
 
 Result<bool> ensure_cluster_key(const state::Cluster& cluster) {

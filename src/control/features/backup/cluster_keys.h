@@ -25,7 +25,7 @@ struct ClusterKeys {
 // Both return kNotFound if the cluster has no key yet.
 Result<ClusterKeys> load_cluster_keys(const state::Cluster& cluster);
 Result<ClusterKey> load_cluster_key(const state::Cluster& cluster);
-bool is_cluster_key_rotating(const state::Cluster& cluster);
+Result<bool> is_cluster_key_rotating(const state::Cluster& cluster);
 
 // Creates the key if the cluster has none, and returns true in that case. The cluster must have its id.
 Result<bool> ensure_cluster_key(const state::Cluster& cluster);

@@ -138,13 +138,15 @@ UploadSession& upload_session() {
 
 // An interrupted restore uploads nothing, because its state may still have the original's configuration.
 // Neither does a node without the control role, which does not have the state.
-bool may_upload(const state::Cluster& cluster) {
-  return cluster.object_store() && cluster.config.runs_role(state::NodeRole::kControl) &&
-         load_restore_record(cluster).value_or(RestoreRecord()).step >= RestoreStep::kRecovered;
+Result<bool> may_upload(const state::Cluster& cluster) {
+  if (!cluster.object_store() || !cluster.config.runs_role(state::NodeRole::kControl)) return false;
+  HELIUM_ASSIGN(const RestoreRecord record, load_restore_record(cluster));
+  return record.step >= RestoreStep::kRecovered;
 }
 
 Status run_upload(const state::Cluster& cluster, bool replaces_all) {
-  if (!may_upload(cluster)) return {};
+  HELIUM_ASSIGN(const bool is_allowed, may_upload(cluster));
+  if (!is_allowed) return {};
   HELIUM_ASSIGN(const Fd lock, lock_uploads(cluster));
   // Under the lock, no upload with an old key can follow one with the new key.
   const Result<ClusterKeys> keys = load_cluster_keys(cluster);
@@ -178,7 +180,8 @@ Status upload_full_state(const state::Cluster& cluster) {
 }
 
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {
-  if (!may_upload(opened) || state::etcd::is_follower(opened.dir())) return {};
+  HELIUM_ASSIGN(const bool is_allowed, may_upload(opened));
+  if (!is_allowed || state::etcd::is_follower(opened.dir())) return {};
   const UploadProgress progress = read_progress(opened);
   if (progress.error.empty() && opened.state().records().revision() == progress.revision) return {};
   std::packaged_task<Status()> upload([cluster = std::move(opened)] { return upload_state(cluster); });

@@ -87,7 +87,8 @@ Status begin_move(state::Cluster& cluster, StoreMove move) {
   const auto check_state = [&]() -> Status {
     HELIUM_TRY(check_move(cluster.config, dir, source, move));
     HELIUM_TRY(backup::check_restore_is_finished(cluster));
-    if (!backup::is_cluster_key_rotating(cluster)) return {};
+    HELIUM_ASSIGN(const bool is_rotating, backup::is_cluster_key_rotating(cluster));
+    if (!is_rotating) return {};
     return fail(ErrorCode::kInvalid, "the cluster key is being rotated", "Finish the rotation first.");
   };
   HELIUM_TRY(check_state());
