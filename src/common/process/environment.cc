@@ -18,18 +18,13 @@ constexpr const char* kPassedNamesVariable = "HELIUM_PASS_VARIABLES";
 // These say where the system's locales and trusted certificates are.
 constexpr std::string_view kVariablesOfAllPrograms[] = {"LOCPATH", "SSL_CERT_DIR", "SSL_CERT_FILE"};
 
-constexpr std::string_view kVariablesOfHelium[] = {"HELIUM_COLD",
-                                                   "HELIUM_HANG_TIMEOUT_SECONDS",
-                                                   "HELIUM_LOG",
-                                                   "HELIUM_PG_USER",
-                                                   "HELIUM_POSTGRES_DIR",
-                                                   "HELIUM_STATE_SECONDS",
-                                                   "TMPDIR",
-                                                   kPassedNamesVariable,
-                                                   "LD_LIBRARY_PATH",
-                                                   "ASAN_OPTIONS",
-                                                   "TSAN_OPTIONS",
-                                                   "UBSAN_OPTIONS"};
+// These tune the agent, so they also enter its sandbox.
+constexpr const char* kTuningVariables[] = {"HELIUM_COLD", "HELIUM_HANG_TIMEOUT_SECONDS", "HELIUM_LOG",
+                                            "HELIUM_STATE_SECONDS"};
+
+constexpr std::string_view kVariablesOfHelium[] = {"HELIUM_PG_USER",     "HELIUM_POSTGRES_DIR", "TMPDIR",
+                                                   kPassedNamesVariable, "LD_LIBRARY_PATH",     "ASAN_OPTIONS",
+                                                   "TSAN_OPTIONS",       "UBSAN_OPTIONS"};
 
 bool is_passed_to_all(std::string_view name) {
   const char* const passed = std::getenv(kPassedNamesVariable);
@@ -65,10 +60,20 @@ std::vector<std::string> postgres_environment(const std::vector<std::string>& ow
 std::vector<std::string> restricted_environment(std::initializer_list<std::string_view> prefixes) {
   const auto is_inherited = [&](std::string_view name) {
     return is_passed_to_all(name) || std::ranges::count(kVariablesOfHelium, name) > 0 ||
+           std::ranges::count(kTuningVariables, name) > 0 ||
            std::ranges::any_of(prefixes, [&](std::string_view prefix) { return name.starts_with(prefix); });
   };
   std::vector<std::string> entries = build_environment(is_inherited, {});
   pass_failpoints(FailpointScope::kDaemons, entries);
+  return entries;
+}
+
+std::vector<std::string> sandbox_environment() {
+  std::vector<std::string> entries;
+  for (const char* name : kTuningVariables) {
+    if (const char* value = std::getenv(name)) entries.push_back(std::string(name) + "=" + value);
+  }
+  pass_failpoints(FailpointScope::kSandboxes, entries);
   return entries;
 }
 

@@ -22,4 +22,7 @@ std::vector<std::string> postgres_environment(const std::vector<std::string>& ow
 // inherits the variables whose names start with one of `prefixes`.
 std::vector<std::string> restricted_environment(std::initializer_list<std::string_view> prefixes = {});
 
+// Returns the variables that tune an agent. No other part of the environment enters its sandbox.
+std::vector<std::string> sandbox_environment();
+
 }  // namespace helium::process

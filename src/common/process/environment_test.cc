@@ -55,7 +55,10 @@ TEST_F(EnvironmentTest, HeliumsOwnVariablesDoNotReachPostgres) {
 
 TEST_F(EnvironmentTest, TheHangTimeoutReachesTheAgentThatWatchesPostgres) {
   set("HELIUM_HANG_TIMEOUT_SECONDS", "0");
+  set("TMPDIR", "/private");
   EXPECT_THAT(restricted_environment(), Contains("HELIUM_HANG_TIMEOUT_SECONDS=0"));
+  EXPECT_THAT(sandbox_environment(), Contains("HELIUM_HANG_TIMEOUT_SECONDS=0"));
+  EXPECT_THAT(sandbox_environment(), testing::Each(StartsWith("HELIUM_")));
 }
 
 TEST_F(EnvironmentTest, TheOperatorCanPassMoreButCannotReplaceWhatHeliumSets) {

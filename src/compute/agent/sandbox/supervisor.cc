@@ -23,6 +23,7 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/io/durable_file.h"
 #include "common/io/process_tree.h"
+#include "common/process/environment.h"
 #include "common/sandbox/bubblewrap.h"
 #include "common/wire/agent_heartbeat.h"
 #include "common/wire/proxy_link.h"
@@ -34,7 +35,6 @@
 #include "compute/agent/sandbox/gateway.h"
 #include "compute/agent/sandbox/gateway_client.h"
 #include "compute/agent/sandbox/network.h"
-#include "common/base/failpoint.h"
 
 namespace helium::agent {
 namespace {
@@ -89,16 +89,6 @@ void copy_agent_output(const Fd& pipe) {
     if (const char* path = std::getenv(kLogFileVariable)) rotate_own_log(path);
     std::this_thread::sleep_for(pause_after_writing(size));
   }
-}
-
-// Returns the variables that tune the agent. No other part of the environment enters the sandbox.
-std::vector<std::string> sandbox_environment() {
-  std::vector<std::string> variables;
-  for (const char* name : {"HELIUM_LOG", "HELIUM_COLD", "HELIUM_HANG_TIMEOUT_SECONDS", "HELIUM_STATE_SECONDS"}) {
-    if (const char* value = std::getenv(name)) variables.push_back(fmt::format("{}={}", name, value));
-  }
-  pass_failpoints(FailpointScope::kSandboxes, variables);
-  return variables;
 }
 
 // Passes the stop signals on, and returns bubblewrap's wait status. It kills a sandbox that does not stop in time.
@@ -214,7 +204,7 @@ class Supervisor {
                  {sandbox.add_own_program(fs::read_symlink("/proc/self/exe")), "--endpoint-dir=/endpoint",
                   "--memory-limit-file=/etc/memory_limit", fmt::format("--in-sandbox={}", token_file.get())});
     process::SpawnOptions command{.argv = std::move(flags),
-                                  .environment = sandbox_environment(),
+                                  .environment = process::sandbox_environment(),
                                   .stdin_fd = cancel_pipe ? cancel_pipe.get() : process::kDevNull,
                                   .stdout_fd = output.get(),
                                   .stderr_fd = output.get(),
