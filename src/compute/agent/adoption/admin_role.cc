@@ -26,7 +26,7 @@ constexpr const char* kSingleUserSettings[] = {"exit_on_error=on",
 // If {2} is true, the passwords go first, because any other change of a role can copy its verifier to the WAL.
 // A role that a prepared transaction has locked is left to the second step.
 constexpr const char* kCreateAdminRole = R"(
-  UPDATE pg_authid SET rolpassword = NULL WHERE {2} AND NOT EXISTS (SELECT FROM pg_authid WHERE oid = {0})
+  UPDATE pg_authid SET rolpassword = NULL WHERE {2}
     AND oid IN (SELECT oid FROM pg_authid WHERE rolpassword <> '' FOR UPDATE SKIP LOCKED);
   UPDATE pg_authid SET rolname = CASE WHEN to_regrole(quote_ident('{1}' || rolname)) IS NULL THEN '{1}' || rolname
                                       ELSE concat('{1}', oid, '_', rolname) END

@@ -10,7 +10,7 @@
 namespace helium::agent {
 
 // Renames the bootstrap superuser to cloud_admin, and creates its successor (common/wire/source/adopted_roles.h). It
-// can be repeated. With `removes_passwords`, the first call removes those of all roles. `server` is the command of the
+// can be repeated. With `removes_passwords`, it removes those of all roles. `server` is the command of the
 // postmaster, which must not run yet. `wait` returns the wait status of a process, or an error that ends the call.
 // Errors: kInvalid with the end of PostgreSQL's log. Threads: main thread only.
 Status create_admin_role(const PostgresCommand& server, bool removes_passwords,
