@@ -4,6 +4,8 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 
+#include <algorithm>
+
 #include "common/auth/random.h"
 #include "common/state/error_codes.h"
 
@@ -29,7 +31,9 @@ Result<std::string> hash_with_salt(const std::string& password, const Bytes& sal
 }  // namespace
 
 Result<std::string> hash_password(const std::string& password) {
-  if (password.size() < 10 || password.size() > 1024)
+  // The continuation bytes of UTF-8 do not count.
+  const auto characters = std::ranges::count_if(password, [](unsigned char byte) { return byte >> 6 != 0b10; });
+  if (characters < 10 || characters > 1024)
     return fail(kInvalidRequest, "the password must have 10 to 1024 characters");
   return hash_with_salt(password, auth::random_bytes(16));
 }

@@ -25,6 +25,7 @@ TEST(Passwords, AHashMatchesOnlyItsPassword) {
   EXPECT_EQ(matches_password(hash, "correct horsf"), false);
   EXPECT_EQ(matches_password("", ""), false);
   EXPECT_FALSE(hash_password("too short"));
+  EXPECT_FALSE(hash_password("äöüäöüäöü"));
 }
 
 // Returns the first letter of the user's role for each value of max_inherited_role, the last of which is unknown.
