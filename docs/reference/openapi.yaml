@@ -1050,7 +1050,7 @@ paths:
                 database_name: {type: string, description: The database. The default is the oldest one.}
                 role_name:
                   type: string
-                  description: The role that reads the data. It must not be a superuser. The default is the database's owner.
+                  description: The role that reads the data. A superuser needs sandboxes. The default is the database's owner.
                 tables:
                   type: array
                   items: {type: string}
@@ -1507,7 +1507,7 @@ paths:
                 database_name: {type: string, description: The database. The default is the oldest one.}
                 role_name:
                   type: string
-                  description: The role that reads the data. It must not be a superuser. The default is the database's owner.
+                  description: The role that reads the data. A superuser needs sandboxes. The default is the database's owner.
                 table: {type: string, description: 'The table, named as in SQL.'}
                 key:
                   type: object

@@ -40,7 +40,7 @@ struct RowHistoryArguments {
 void add_login_options(CLI::App* command, LoginArguments& login) {
   not_empty(command->add_option("--database", login.database, "Database to read. Default: the oldest one."));
   not_empty(command->add_option("--role", login.role,
-                                "Role to read as, which must not be a superuser. Default: the database's owner."));
+                                "Role to read as. A superuser needs sandboxes. Default: the database's owner."));
 }
 
 void add_login_fields(json& body, const LoginArguments& login) {
