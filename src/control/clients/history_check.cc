@@ -213,7 +213,8 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
     for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
   }
   const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, members, pageserver, responses);
-  if (verdict.kind == HistoryVerdict::Kind::kConsistent && verdict.donor_id == 0 && timeline.has_wal())
+  if (verdict.kind == HistoryVerdict::Kind::kConsistent && verdict.donor_id == 0 && timeline.has_wal() &&
+      responses.size() < members.size())
     return fail(
         ErrorCode::kUnavailable,
         fmt::format("too few safekeepers of branch '{}' have responded to compare their WAL", timeline.branch_name));

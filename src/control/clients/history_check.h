@@ -33,8 +33,8 @@ HistoryVerdict compare_histories(const CombinedTimeline& pageserver, std::span<c
 
 // Checks that the next election on the timeline would keep all committed WAL. If a majority of the safekeepers lacks
 // WAL that another safekeeper has, it first makes them catch up. Returns kExists with recovery instructions if
-// committed WAL would be lost, kUnavailable without a majority, or the error of a failed request to the pageserver.
-// If the pageserver responds, `latest_term` gets the highest term that it or a safekeeper knows.
+// committed WAL would be lost, kUnavailable if too few members respond, or the error of a failed request to the
+// pageserver. If the pageserver responds, `latest_term` gets the highest term that it or a safekeeper knows.
 Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
                          const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term = nullptr);
 

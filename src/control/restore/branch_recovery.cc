@@ -79,9 +79,9 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
   }
   for (const uint64_t holder : expected.holders) {
     if (std::ranges::count(copies.holders, holder) > 0) continue;
-    return fail(ErrorCode::kUnavailable,
-                fmt::format("safekeeper {} has WAL of the branch, but has stopped responding", holder),
-                "No WAL was given up. Run this command again when the safekeeper responds, or if it is lost too.");
+    return fail(
+        ErrorCode::kUnavailable, fmt::format("safekeeper {} has WAL of the branch, but has stopped responding", holder),
+        "No WAL was lost, and the branch stays closed. Start that safekeeper if you can, and run this command again.");
   }
   HELIUM_TRY(upload_surviving_wal(cluster.config, id, copies));
   std::vector<TimelineId> others;

@@ -244,8 +244,9 @@ Result<WalCopies> find_wal_copies(const state::Cluster& cluster, const TenantId&
   }
   if (copies.holders.empty() || !is_quorum(copies.membership, voters)) return copies;
   // The directories may be old copies, which lack WAL that the object store has.
-  const Status history = retry_request(
-      [&] { return clients::check_one_history(cluster.config, tenant, with_members_of(timeline, copies)); });
+  state::TimelineConfig on_holders = timeline;
+  on_holders.members = on_holders.confirmed_by = copies.holders;
+  const Status history = retry_request([&] { return clients::check_one_history(cluster.config, tenant, on_holders); });
   if (!history && history.error().code != ErrorCode::kExists) return fail(history.error());
   copies.is_complete = history.has_value();
   return copies;
