@@ -353,8 +353,11 @@ void Migrator::fill_column(ObjectId column) {
   if (!object.has("not null") && !object.has_detail("filled")) return;
   if (b_[object.parent].kind != Kind::kTable || b_index_.parts[column].empty() || b_index_.missing_value(column))
     return;
-  emit(fmt::format("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NOT DISTINCT FROM NULL", b_.full_name(object.parent),
-                   identifier(object.name)));
+  const std::string table = b_.full_name(object.parent);
+  const bool is_forced = a_[matching_.to_a[object.parent]].has("force row security");
+  if (is_forced) emit(fmt::format("ALTER TABLE {} NO FORCE ROW LEVEL SECURITY", table));
+  emit(fmt::format("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NOT DISTINCT FROM NULL", table, identifier(object.name)));
+  if (is_forced) emit(fmt::format("ALTER TABLE {} FORCE ROW LEVEL SECURITY", table));
 }
 
 void Migrator::set_not_null(ObjectId column) {

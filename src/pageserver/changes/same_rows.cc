@@ -118,6 +118,8 @@ Status match_batch(RowsOfState& of_a, RowsOfState& of_b, std::vector<size_t> pos
         matches[position] = *match;
       else if (deferred_calls() != before)
         positions.push_back(position);
+      else if (match.error().code == ErrorCode::kLsnTooOld)
+        matches[position] = RowMatch::kUnknown;
       else
         return fail(match.error());
     }

@@ -287,17 +287,15 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
 
 
 @pytest.mark.long
-def test_forced_row_security_does_not_leave_the_targets_rows_without_a_volatile_default(api, tmp_path):
+def test_a_volatile_default_fills_the_targets_rows_under_forced_row_security(api):
     main = api.project()
     main.sql("""CREATE TABLE t (id int PRIMARY KEY); CREATE POLICY everyone ON t USING (true);
                 ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
-    dev, file = main.child(), tmp_path / "migration.sql"
-    file.write_text("ALTER TABLE t ADD code uuid DEFAULT gen_random_uuid()")
-    dev.sql(file.read_text())
+    dev = main.child()
+    dev.sql("ALTER TABLE t ADD code uuid DEFAULT gen_random_uuid()")
     main.sql("INSERT INTO t VALUES (1)")
-    assert "--migration FILE" in run(main, "merge", dev.id, "--yes", check=False).stderr
-    merge(dev, main, "--migration", str(file))
-    assert rows(main, "SELECT id, code IS NOT NULL FROM t") == [(1, True)]
+    merge(dev, main)
+    assert rows(main, "SELECT id, code IS NOT NULL, row_security_active('t') FROM t") == [(1, True, True)]
 
 
 def check_merge_beside_an_open_transaction(main):

@@ -327,6 +327,14 @@ def test_a_new_table_of_an_extension_that_cannot_be_read_stops_the_merge_unless_
     assert [each["object"] for each in f.problems("unmerged_changes") if "new extension" in each["message"]] == ["public.job"]
 
 
+def test_filling_a_column_keeps_the_targets_choice_of_forced_row_security(fork):
+    f = fork("CREATE TABLE freed (); CREATE TABLE forced (); ALTER TABLE freed FORCE ROW LEVEL SECURITY")
+    f.change([f"ALTER TABLE {name} ADD code uuid DEFAULT gen_random_uuid()" for name in ("freed", "forced")],
+             "ALTER TABLE freed NO FORCE ROW LEVEL SECURITY; ALTER TABLE forced FORCE ROW LEVEL SECURITY")
+    assert "forced NO FORCE" in f.merge()["scripts"]["after"]
+    assert f.target.sql("SELECT relname FROM pg_class WHERE relforcerowsecurity") == [("forced",)]
+
+
 @pytest.mark.long
 def test_rows_that_the_pageserver_never_decides_count_as_a_reuse_although_their_values_are_equal(fork):
     f = fork(ACCOUNTS)
