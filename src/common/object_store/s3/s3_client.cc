@@ -122,14 +122,18 @@ Result<Response> Client::attempt(Request request, const Keys& keys, Clock::time_
 Result<std::unique_ptr<HttpConnection>> Client::acquire_connection() {
   const MutexLock lock(mutex_);
   if (idle_.empty()) return HttpConnection::create(bucket_.endpoint, access_.ca_file);
-  std::unique_ptr<HttpConnection> connection = std::move(idle_.back());
+  std::unique_ptr<HttpConnection> connection = std::move(idle_.back().connection);
   idle_.pop_back();
   return connection;
 }
 
 void Client::release_connection(std::unique_ptr<HttpConnection> connection) {
+  std::vector<IdleConnection> expired;  // They are closed after the mutex is released.
   const MutexLock lock(mutex_);
-  idle_.push_back(std::move(connection));
+  const Clock::time_point now = Clock::now();
+  for (; !idle_.empty() && now - idle_.front().since >= limits_.idle_timeout; idle_.pop_front())
+    expired.push_back(std::move(idle_.front()));
+  idle_.push_back({std::move(connection), now});
 }
 
 void Client::cancel() {

@@ -16,6 +16,7 @@
 
 #include <atomic>
 #include <chrono>
+#include <deque>
 #include <optional>
 
 #include "common/base/threads/mutex.h"
@@ -32,6 +33,7 @@ struct Limits {
   // The size of the connection pool. Further requests wait until their deadline. Requests with large bodies use at most
   // half of the connections. The objects of one tenant get at most three quarters of either number.
   size_t connections = 64;
+  Duration idle_timeout{60'000};  // A connection that was unused for this long is closed when the next request ends.
   int attempts = 6;
   // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
   Duration first_pause{50};
@@ -68,6 +70,11 @@ class Client {
 
  private:
   using Clock = std::chrono::steady_clock;
+  struct IdleConnection {
+    std::unique_ptr<HttpConnection> connection;
+    Clock::time_point since;
+  };
+
   Result<Response> attempt_with_keys(const Request& request, Clock::time_point deadline, bool& has_replaced_keys);
   Result<Response> attempt(Request request, const Keys& keys, Clock::time_point deadline);
   Result<std::unique_ptr<HttpConnection>> acquire_connection();
@@ -80,7 +87,7 @@ class Client {
   TemporaryKeys temporary_keys_{bucket_, access_.ca_file, limits_.refresh_pause, canceled_};
   Mutex mutex_;
   CondVar changed_;
-  std::vector<std::unique_ptr<HttpConnection>> idle_ GUARDED_BY(mutex_);
+  std::deque<IdleConnection> idle_ GUARDED_BY(mutex_);  // The most recently used one is last.
   FairSemaphore slots_{limits_.connections, limits_.connections - limits_.connections / 4};
   FairSemaphore large_slots_{(limits_.connections + 1) / 2, (limits_.connections + 1) / 2 - limits_.connections / 8};
 };

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <filesystem>
 #include <thread>
 
 #include "common/object_store/open_store.h"
@@ -143,6 +144,18 @@ TEST_F(S3, ConnectionsAreLimitedAndReused) {
   for (int i = 0; i < 20; ++i) readers.emplace_back([&] { EXPECT_EQ(text("a"), "0123456789"); });
   readers.clear();
   EXPECT_LE(std::stoi(server_eval("connections")), 2);
+}
+
+TEST_F(S3, TheConnectionsOfABurstAreClosedWhenTheyAreIdle) {
+  const auto descriptors = [] { return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {}); };
+  limits_.idle_timeout = 0ms;
+  reopen();
+  EXPECT_EQ(text("a"), "0123456789");
+  const auto before = descriptors();
+  std::vector<std::jthread> readers;
+  for (int i = 0; i < 20; ++i) readers.emplace_back([&] { EXPECT_EQ(text("a"), "0123456789"); });
+  readers.clear();
+  EXPECT_LE(descriptors(), before);
 }
 
 TEST_F(S3, LargePutsLeaveConnectionsForReadsAndCanBeCanceled) {
