@@ -197,6 +197,8 @@ HistoryVerdict compare_histories(const CombinedTimeline& pageserver, std::span<c
     verdict.kind = HistoryVerdict::Kind::kConflict;
   else if (is_quorum(membership, {verdict.stale.begin(), verdict.stale.end()}))
     verdict.kind = HistoryVerdict::Kind::kStaleMajority;
+  else
+    verdict.kind = HistoryVerdict::Kind::kConsistent;
   return verdict;
 }
 
@@ -213,12 +215,12 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
     for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
   }
   const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, members, pageserver, responses);
-  if (verdict.kind == HistoryVerdict::Kind::kConsistent && verdict.donor_id == 0 && timeline.has_wal() &&
-      responses.size() < members.size())
+  const bool is_undecided = verdict.kind == HistoryVerdict::Kind::kUndecided;
+  if (is_undecided && timeline.has_wal() && responses.size() < members.size())
     return fail(
         ErrorCode::kUnavailable,
         fmt::format("too few safekeepers of branch '{}' have responded to compare their WAL", timeline.branch_name));
-  if (verdict.kind == HistoryVerdict::Kind::kConsistent) return without_value(on_all_shards);
+  if (is_undecided || verdict.kind == HistoryVerdict::Kind::kConsistent) return without_value(on_all_shards);
   if (verdict.kind == HistoryVerdict::Kind::kConflict && !on_all_shards)
     return fail(ErrorCode::kExists,
                 fmt::format("the safekeepers of branch '{}' were put back to an earlier state", timeline.branch_name),

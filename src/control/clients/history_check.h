@@ -16,11 +16,12 @@ namespace helium::clients {
 
 struct HistoryVerdict {
   enum class Kind {
-    kConsistent,     // Also used if too few safekeepers responded to decide.
+    kUndecided,      // The responses are not those of a majority.
+    kConsistent,     // Every election would keep all committed WAL.
     kStaleMajority,  // One safekeeper has all committed WAL, but those in `stale` could win an election without it.
     kConflict,       // The log that an election would choose lacks committed WAL.
   };
-  Kind kind = Kind::kConsistent;
+  Kind kind = Kind::kUndecided;
   Lsn commit_lsn;               // The highest position that any component knows to be committed.
   Lsn safekeepers_end_lsn;      // The end of the log that an election would choose.
   uint64_t donor_id = 0;        // A safekeeper that has the WAL up to safekeepers_end_lsn.

@@ -51,7 +51,7 @@ TEST(HistoryCheck, LagIsConsistent) {
   EXPECT_EQ(judge(kTwoTerms, 300, {{kTwoTerms, 300, 200}, {kTwoTerms, 300, 200}}), Verdict::kConsistent);
   EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, {kOneTerm, 500, 200}}), Verdict::kConsistent)
       << "uncommitted WAL at the end of one safekeeper's log is not a conflict";
-  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kConsistent)
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kUndecided)
       << "one safekeeper's response cannot prove a conflict";
 }
 
