@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "common/base/lsn.h"
+#include "common/wire/row_match.h"
 #include "diff/base/job.h"
 #include "diff/base/logged_merges.h"
 #include "diff/base/quote.h"
@@ -19,6 +20,8 @@
 
 namespace helium::diff {
 namespace {
+
+using wire::RowMatch;
 
 constexpr size_t kPairsPerRequest = 10'000;
 // Once the pageserver has decided no pair for this long, the pending pairs count as other rows.
@@ -70,6 +73,20 @@ Result<nlohmann::json> describe_tuples(Session& session, const Leaves& leaves, s
   return nlohmann::json{{"merges", std::move(merges)}, {"columns", columns}, {"tuples", std::move(tuples)}};
 }
 
+// Returns `count` matches. Those that the response lacks are unknown.
+std::vector<RowMatch> decode_matches(const nlohmann::json& response, size_t count) {
+  const std::string letters = response.is_object() ? response.value("matches", "") : "";
+  std::vector<RowMatch> matches;
+  for (const char letter : letters) matches.push_back(static_cast<RowMatch>(letter));
+  matches.resize(count, RowMatch::kUnknown);
+  return matches;
+}
+
+// If the history proves nothing, the values decide.
+bool counts_as_other_row(const TuplePair& pair, RowMatch match) {
+  return pair.has_equal_values ? match == RowMatch::kDifferent : match != RowMatch::kSame;
+}
+
 }  // namespace
 
 // The text is like "16384(0,1)750".
@@ -101,23 +118,23 @@ Result<OtherRows> find_other_rows(const KeyInState& a, const KeyInState& b, std:
     nlohmann::json request;
     HELIUM_ASSIGN(request["a"], describe_tuples(a.session, in_a, batch, &TuplePair::a));
     HELIUM_ASSIGN(request["b"], describe_tuples(b.session, in_b, batch, &TuplePair::b));
-    const nlohmann::json response = send_request(request);
+    std::vector<RowMatch> matches = decode_matches(send_request(request), batch.size());
     HELIUM_TRY(check_canceled());
-    std::string matches = response.is_object() ? response.value("matches", "") : "";
-    matches.resize(batch.size(), 'u');
-    if (matches.find_first_not_of('p') != matches.npos)
+    if (std::ranges::count(matches, RowMatch::kPending) < std::ssize(matches))
       progress_at = std::chrono::steady_clock::now();
     else if (std::chrono::steady_clock::now() - progress_at < kTimeWithoutProgressMax)
       std::this_thread::sleep_for(kRetryDelay);
     else
-      matches.assign(batch.size(), 'd');
-    for (size_t i = 0; const TuplePair& pair : std::exchange(batch, {})) {
-      if (const char match = matches[i++]; match == 'p')
-        batch.push_back(pair);
-      else if (pair.has_equal_values ? match == 'd' : match != 's')
-        found.ids.push_back(pair.id);
+      matches.assign(batch.size(), RowMatch::kDifferent);
+    std::vector<TuplePair> pending;
+    for (size_t i = 0; i < batch.size(); ++i) {
+      if (matches[i] == RowMatch::kPending)
+        pending.push_back(batch[i]);
+      else if (counts_as_other_row(batch[i], matches[i]))
+        found.ids.push_back(batch[i].id);
+      found.has_missing_tuple |= matches[i] == RowMatch::kMissing;
     }
-    found.has_missing_tuple |= matches.contains('m');
+    batch = std::move(pending);
   }
   std::ranges::sort(found.ids);
   return found;

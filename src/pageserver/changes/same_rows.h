@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "common/base/text/fields.h"
+#include "common/wire/row_match.h"
 #include "pageserver/changes/tuple_history.h"
 
 namespace helium::pageserver {
@@ -32,13 +33,7 @@ struct TuplesOfState {
   ColumnsByFile columns{};
 };
 
-enum class RowMatch : char {
-  kSame = 's',
-  kDifferent = 'd',
-  kUnknown = 'u',  // For example, the table was rewritten, or the history has expired.
-  kPending = 'p',  // The search has reached its deadline or another limit first, so the caller must ask again.
-  kMissing = 'm',  // One of the states does not have the tuple.
-};
+using wire::RowMatch;
 
 // Compares the tuples of `a` with those of `b` at the same positions, which must have the same key. It is fastest if
 // they are ordered by their TIDs. Errors: kInvalid if their numbers differ, and those of find_changed_blocks().
