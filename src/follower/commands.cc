@@ -38,11 +38,17 @@ Result<json> check_source(const wire::SourceOrder& order) {
 // After a failover, each host can have a slot.
 Result<json> remove_from_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
-  json result{{"error", ""}, {"accepts_writes", false}};
+  json result{{"error", ""}, {"accepts_writes", false}, {"error_while_running", ""}};
+  const auto record = [&](const Status& removed) {
+    if (removed) return;
+    result["error"] = removed.error().message;
+    if (!proves_shutdown(removed.error().message)) result["error_while_running"] = removed.error().message;
+  };
   if (order.options.mode == wire::SourceMode::kLogical) {
     bool has_new_rows = false;
-    const Status removed = logical::remove_from_source(order, has_new_rows);
-    return json{{"error", removed ? "" : removed.error().message}, {"accepts_writes", has_new_rows}};
+    record(logical::remove_from_source(order, has_new_rows));
+    result["accepts_writes"] = has_new_rows;
+    return result;
   }
   const auto remove_on = [&](const Parameters& host) -> Status {
     HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order.options, host));
@@ -51,8 +57,7 @@ Result<json> remove_from_source(const wire::SourceOrder& order) {
     if (row[0] == "f" && row[1] == order.system_id) result["accepts_writes"] = true;
     return drop_physical_slot(server, order.slot);
   };
-  for (const Parameters& host : each_host(parameters))
-    if (const Status removed = remove_on(host); !removed) result["error"] = removed.error().message;
+  for (const Parameters& host : each_host(parameters)) record(remove_on(host));
   return result;
 }
 

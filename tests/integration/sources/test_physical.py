@@ -102,7 +102,14 @@ def test_a_cutover_survives_a_crash_and_reports_a_restarted_source(own_api, serv
     own_api.finish(own_api("GET", main.project + "/operations"))
     with connect_after_cutover(main, "app", "secret") as session:
         assert session.execute("SELECT sum(n) FROM t").fetchone() == (3,)
+    assert main.findings() == set()
+    rules = source.data / "pg_hba.conf"
+    original_rules = rules.read_text()
+    rules.write_text("host all follower all reject\n" + original_rules)
     source.start()
+    wait_until(lambda: main.findings() == {"source_notice"}, 60, "the finding about the refused login", 1)
+    rules.write_text(original_rules)
+    source.sql("SELECT pg_reload_conf()")
     wait_until(lambda: main.findings() == {"source_after_cutover"}, 60, "the finding", 1)
     assert source.slots() == [] and not list(cluster.repo.glob("endpoints/follower-*"))
     main.command("remove")

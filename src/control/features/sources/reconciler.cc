@@ -89,9 +89,13 @@ struct SourceStep {
   // It also drops the slot, which would hold WAL if the old server ran again.
   Status watch_old_server() {
     if (!may_run_command(now - source.cut_over_at < 3600'000 ? 5 : 60)) return {};
-    HELIUM_ASSIGN(const Removal removal, remove_from_source(cluster, source));
-    return removal.accepts_writes && !source.has_run_after_cutover ? store([&] { source.has_run_after_cutover = true; })
-                                                                   : Status();
+    const Result<Removal> removal = remove_from_source(cluster, source);
+    const std::string error = removal ? removal->error_while_running : control::public_text(removal.error());
+    observe_source(source.tenant, [&](Observation& seen) { seen.old_server_error = error; });
+    if (!removal) return fail(removal.error());
+    return removal->accepts_writes && !source.has_run_after_cutover
+               ? store([&] { source.has_run_after_cutover = true; })
+               : Status();
   }
 
   Status check_again(TimelineId timeline) {

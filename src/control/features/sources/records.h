@@ -31,6 +31,7 @@ struct Observation {
   state::UnixMillis following_at = since;          // When it last followed without an error.
   state::UnixMillis next_command_at = 0;           // When helium_follower may next run a check or a removal.
   state::UnixMillis alerts_stored_at = 0;
+  std::string old_server_error{};  // Why the last check after the cutover has failed.
 };
 // Applies `change`, which must not block, and returns the result.
 Observation observe_source(const TenantId& tenant, const std::function<void(Observation&)>& change = {});

@@ -32,6 +32,12 @@ TEST(Source, LagAndErrorsBecomeFindingsAfterAWhile) {
   EXPECT_EQ(describe_source({}, seen, false, 70'000).alerts.at(0).kind, "source_lags");
 }
 
+TEST(Source, AnOldServerThatCannotBeCheckedIsAFinding) {
+  EXPECT_TRUE(describe_source({.cut_over_at = 1}, {}, false, 5).alerts.empty());
+  EXPECT_EQ(describe_source({.cut_over_at = 1}, {.old_server_error = "timeout"}, false, 5).alerts.at(0).kind,
+            "source_notice");
+}
+
 TEST(Source, OtherCollationVersionsAndMissingExtensionsAreRisks) {
   const Installation installed{5, {"plpgsql"}, "catalog 1, x86_64, glibc 2.36, ICU 72"};
   wire::SourceCheck check{

@@ -19,6 +19,12 @@ SourceStatus describe_source(const Source& source, const Observation& seen, bool
           "source_after_cutover",
           status.error =
               "the old server has been open for writes after the cutover, and Helium has none that were made there. Stop it, and run 'helium source remove'.");
+    else if (!seen.old_server_error.empty())
+      alert(
+          "source_notice",
+          status.error = fmt::format(
+              "could not check the old server ({}), so writes there may go unnoticed. If it is gone or no client can use it, run 'helium source remove'.",
+              seen.old_server_error));
     return status;
   }
   if (source.is_removed) {
