@@ -42,7 +42,8 @@ Result<state::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarge
 
   HELIUM_ASSIGN(const state::TimelineConfig* branch,
                 clients::find_branch(**tenant, control::branch_name_or_default(**tenant, target.name)));
-  const std::vector<state::Endpoint> endpoints = control::endpoints_on(cluster, {(*tenant)->id, branch->id});
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints,
+                control::endpoints_on(cluster, {(*tenant)->id, branch->id}));
   if (const state::Endpoint* primary = state::primary_among(endpoints, branch->id)) return *primary;
   EndpointCreateOptions options;
   const bool name_is_free =

@@ -297,7 +297,7 @@ Status start_endpoint(state::Cluster& cluster, const std::string& name, bool tak
 }
 
 Status start_all_endpoints(state::Cluster& cluster) {
-  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
   if (endpoints.empty())
     return fail(ErrorCode::kNotFound, "there are no endpoints", "Create one with 'helium endpoint create NAME'.");
   // The name of the primary endpoint to start on each branch: the one that ran last, or else the first by name.
@@ -378,7 +378,8 @@ Status list_endpoints(state::Cluster& cluster, const std::string& tenant_id, boo
   }
   json list = json::array();
   std::set<uint64_t> silent;
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  for (const state::Endpoint& endpoint : endpoints) {
     if (only && endpoint.tenant != *only) continue;
     const state::ComputeState found = control::compute_state(cluster, endpoint);
     list.push_back({{"name", endpoint.name},

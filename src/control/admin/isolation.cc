@@ -47,7 +47,7 @@ Status discard_local_files(state::Cluster& cluster, const state::Endpoint& liste
 Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
   HELIUM_TRY(cluster.load());
-  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
   HELIUM_TRY(control::stop_computes(cluster, endpoints, node::StopMode::kFast, kIsolationStepTimeout));
   for (const state::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
   for (const state::NodeConfig& node : cluster.config.nodes) {  // Ending an assignment tolerates a silent node.

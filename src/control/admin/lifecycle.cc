@@ -24,8 +24,8 @@ namespace {
 // Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
 Result<std::vector<state::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
                                                        const state::TimelineConfig* branch = nullptr) {
-  std::vector<state::Endpoint> endpoints =
-      control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()});
+  HELIUM_ASSIGN(std::vector<state::Endpoint> endpoints,
+                control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()}));
   HELIUM_TRY(control::stop_frozen(cluster, endpoints));
   for (const state::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
@@ -270,8 +270,8 @@ Status restore_timeline(state::Cluster& cluster, const RestoreOptions& options) 
   HELIUM_ASSIGN(const control::Catalog replaced, control::load_catalog(cluster, old_id));
   if (!origin.catalog.roles.empty() || !replaced.roles.empty())
     HELIUM_TRY(control::store_current_catalog(cluster, {tenant_id, old_id}));
-  const std::vector<state::Endpoint> running =
-      control::running_among(cluster, control::endpoints_on(cluster, {tenant_id, old_id}));
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::endpoints_on(cluster, {tenant_id, old_id}));
+  const std::vector<state::Endpoint> running = control::running_among(cluster, endpoints);
   std::string backup;
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
     HELIUM_TRY(check_still_on(current, name, old_id));

@@ -88,9 +88,13 @@ Status rebuild_timeline(state::Cluster& cluster, const std::string& branch_name,
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* root, clients::find_branch(*tenant, branch_name));
   const std::vector<const state::TimelineConfig*> branches = branch_and_descendants(*tenant, *root);
-  for (const state::TimelineConfig* branch : branches)
-    HELIUM_TRY(control::stop_frozen(cluster, control::endpoints_on(cluster, {tenant->id, branch->id})));
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
+  for (const state::TimelineConfig* branch : branches) {
+    HELIUM_ASSIGN(const std::vector<state::Endpoint> on_branch,
+                  control::endpoints_on(cluster, {tenant->id, branch->id}));
+    HELIUM_TRY(control::stop_frozen(cluster, on_branch));
+  }
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  for (const state::Endpoint& endpoint : endpoints)
     for (const state::TimelineConfig* branch : branches)
       if (endpoint.timeline == branch->id && control::compute_state(cluster, endpoint) == state::ComputeState::kRunning)
         return fail(ErrorCode::kInvalid,

@@ -22,7 +22,7 @@ namespace {
 // `excluded_port`, which is about to be used.
 Result<uint16_t> choose_pageserver_port(const state::Cluster& cluster, uint16_t requested, uint16_t last,
                                         uint16_t excluded_port) {
-  const std::vector<state::Endpoint> endpoints = control::load_endpoints(cluster);
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
   const auto user_of = [&](uint16_t port) -> std::optional<std::string> {
     for (const state::Endpoint& endpoint : endpoints) {
       if (port == endpoint.pg_port || port == endpoint.http_port) return "endpoint " + endpoint.name;
@@ -195,7 +195,10 @@ Status finish_start(state::Cluster& cluster, bool with_endpoints) {
     print_progress("warning: {}", message);
   if (!with_endpoints) return first_error;
   std::vector<std::string> autostart_names;
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  const Result<std::vector<state::Endpoint>> endpoints = control::load_endpoints(cluster);
+  keep_first_error(first_error, without_value(endpoints));
+  if (!endpoints) return first_error;
+  for (const state::Endpoint& endpoint : *endpoints) {
     if (!state::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
     // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
     // is not allowed to start, for example because it is disabled.

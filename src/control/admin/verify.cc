@@ -42,7 +42,8 @@ struct Target {
 
 Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options) {
   const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, options.tenant_id);
-  for (const state::Endpoint& each : control::load_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  for (const state::Endpoint& each : endpoints) {
     if (each.name != options.name || !(options.tenant_id.empty() || (tenant && each.tenant == (*tenant)->id))) continue;
     const state::TimelineConfig* timeline = cluster.config.find_timeline({each.tenant, each.timeline});
     if (timeline == nullptr)

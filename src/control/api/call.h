@@ -26,7 +26,7 @@ struct Call : CallContext {
   state::TimelineConfig& any_branch(const std::string& id);  // Also finds deleted branches and snapshots.
   state::Endpoint endpoint(const std::string& id);
   std::vector<state::Endpoint> endpoints_of(const state::TimelineConfig& timeline) {
-    return control::endpoints_on(cluster, {project(true).id, timeline.id});
+    return or_throw(control::endpoints_on(cluster, {project(true).id, timeline.id}));
   }
   std::optional<state::Endpoint> find_primary(const state::TimelineConfig& timeline);
   // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.

@@ -107,8 +107,8 @@ void StorageMeter::update_series(const state::Cluster& cluster) {
   }
 }
 
-void StorageMeter::measure(const state::Cluster& cluster) {
-  const std::vector<state::Endpoint> running = control::running_endpoints(cluster);
+Status StorageMeter::measure(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> running, control::running_endpoints(cluster));
   const auto now = std::chrono::steady_clock::now();
   const MutexLock lock(mutex_);
   update_series(cluster);
@@ -127,6 +127,7 @@ void StorageMeter::measure(const state::Cluster& cluster) {
       for (const TenantTimelineId& id : ids) measure_size(own.config, id);
     });
   }
+  return {};
 }
 
 void StorageMeter::measure_size(const state::ClusterConfig& config, const TenantTimelineId& id) {

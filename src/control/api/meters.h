@@ -51,7 +51,8 @@ class HealthMeter {
 class StorageMeter {
  public:
   StorageMeter(control::Engine& engine, prometheus::Registry& registry);
-  void measure(const state::Cluster& cluster);
+  // Fails if control.db cannot be read.
+  Status measure(const state::Cluster& cluster);
 
  private:
   struct Series {

@@ -209,7 +209,8 @@ Status ComputeWatch::find_changed_registrations(state::Cluster& cluster) {
     }
   }
   for (const TenantTimelineId& id : changed) {
-    for (const state::Endpoint& endpoint : control::endpoints_on(cluster, id)) {
+    HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::endpoints_on(cluster, id));
+    for (const state::Endpoint& endpoint : endpoints) {
       const MutexLock lock(mutex_);
       unsent_[state::node_of(cluster.config, endpoint)].insert(endpoint.name);
     }

@@ -204,7 +204,9 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
   if (policy.is_manual)
     std::erase_if(records.moves, [](const auto& each) { return each.first.shard.tenant.is_valid(); });
   std::set<TenantTimelineId> running;
-  for (const state::Endpoint& each : control::running_endpoints(cluster)) running.insert({each.tenant, each.timeline});
+  // This only sets the order of the moves, so a failed read must not prevent a failover.
+  for (const state::Endpoint& each : control::running_endpoints(cluster).value_or(std::vector<state::Endpoint>()))
+    running.insert({each.tenant, each.timeline});
   placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
   std::map<MoveKey, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {

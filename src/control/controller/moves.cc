@@ -76,7 +76,8 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
 // A change can wait for an election (docs/protocols/membership.md). Without a primary, a fence provides one.
 Status hold_election_if_idle(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
-  const std::vector<state::Endpoint> running = control::running_among(cluster, control::endpoints_on(cluster, id));
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::endpoints_on(cluster, id));
+  const std::vector<state::Endpoint> running = control::running_among(cluster, endpoints);
   if (node::is_primary_lock_held(cluster, id.timeline) || std::ranges::any_of(running, &state::Endpoint::is_primary))
     return {};
   return control::fence_timeline(cluster, id);

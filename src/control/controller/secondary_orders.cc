@@ -61,7 +61,8 @@ Status report_used_shards(const state::ClusterConfig& config, const Records& rec
 }  // namespace
 
 std::set<ShardId> SecondaryOrders::take_used_shards(const state::Cluster& cluster) {
-  for (const state::Endpoint& each : control::running_endpoints(cluster)) {
+  // A failed read only delays the report of a use, and must not hold up the other orders.
+  for (const state::Endpoint& each : control::running_endpoints(cluster).value_or(std::vector<state::Endpoint>())) {
     if (const state::TenantConfig* tenant = cluster.config.find_tenant(each.tenant))
       std::ranges::copy(tenant->shard_ids(), std::inserter(used_, used_.end()));
   }

@@ -87,11 +87,13 @@ void save_catalogs(state::Cluster& cluster, const std::vector<Endpoint>& running
 // An endpoint that was taking over a branch may have died, along with the command that started it, after a safekeeper
 // voted for it. That safekeeper now rejects the WAL of the primary that is still running, so this function restarts
 // that primary to make it hold a new election.
-void restart_superseded_primaries(state::Cluster& cluster, const std::vector<Endpoint>& running) {
+Status restart_superseded_primaries(state::Cluster& cluster, const std::vector<Endpoint>& running) {
   for (const Endpoint& primary : running) {
-    for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline}))
+    HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {primary.tenant, primary.timeline}));
+    for (const Endpoint& other : endpoints)
       if (primary.conflicts_with(other) && is_superseded(cluster, primary)) restart_previous_primary(cluster, other);
   }
+  return {};
 }
 
 // Makes a restored branch independent of its deleted backup. Like `helium timeline promote`, it does the slow work
@@ -125,7 +127,7 @@ Status Housekeeper::tick() {
   const auto time = std::chrono::steady_clock::now();
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-  const std::vector<Endpoint> running = running_endpoints(*cluster);
+  HELIUM_ASSIGN(const std::vector<Endpoint> running, running_endpoints(*cluster));
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * unit_meter().charged_units(endpoint)};
@@ -138,7 +140,8 @@ Status Housekeeper::tick() {
   log_job_failure(expire_branches_of_revoked_keys(*cluster));
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
-  for (const auto& [tenant, group] : by_project(point_in_time_endpoints(*cluster))) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> points, point_in_time_endpoints(*cluster));
+  for (const auto& [tenant, group] : by_project(points)) {
     engine_.start_task({"housekeeping"}, "points " + to_string(tenant),
                        [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
   }
@@ -170,7 +173,9 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
       const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);
       if (is_paused && !(timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return true;
       if (!each.is_purge) return state::has_outdated_expiry(cluster.dir(), tenant.find_timeline(each.timeline)->branch);
-      return was_used_after_deletion(cluster, tenant, each.timeline);
+      const Result<bool> was_used = was_used_after_deletion(cluster, tenant, each.timeline);
+      log_job_failure(without_value(was_used));
+      return was_used.value_or(true);  // A purge cannot be undone, so it waits until the endpoints can be read.
     });
   }
   for (const auto& [id, tasks] : due) {
@@ -186,7 +191,8 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
                         state::TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
                         if (!tenant || std::ranges::count(due_expiry_tasks(*tenant, now, recovery_ms), task) == 0)
                           return fail(kObjectLocked, "the expiry or purge is no longer due");
-                        if (!task.is_purge) save_endpoints_for_recovery(cluster, {tenant->id, task.timeline});
+                        if (!task.is_purge)
+                          HELIUM_TRY(save_endpoints_for_recovery(cluster, {tenant->id, task.timeline}));
                         return plan_expiry_task(*tenant, operation, task, now);
                       })
               .has_value();
@@ -246,7 +252,7 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
   for (const auto& [tenant, group] : by_project(running)) {
     engine_.start_task({"housekeeping"}, "clean up " + to_string(tenant), [group](state::Cluster& own) {
       save_catalogs(own, group);
-      restart_superseded_primaries(own, group);
+      log_job_failure(restart_superseded_primaries(own, group));
     });
   }
   if (ticks_ % kTicksPerRecordExpiry == kTicksPerCleanUp) {

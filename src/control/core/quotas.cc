@@ -22,10 +22,11 @@ void add_planned_endpoints(const Operation& operation, std::set<std::string>& na
 }
 
 // Returns the names of the project's endpoints, including those that unfinished operations are about to create.
-std::set<std::string> endpoint_names(const state::Cluster& cluster, const TenantId& tenant,
-                                     const std::vector<Operation>& open) {
+Result<std::set<std::string>> endpoint_names(const state::Cluster& cluster, const TenantId& tenant,
+                                             const std::vector<Operation>& open) {
   std::set<std::string> names;
-  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {tenant, {}}));
+  for (const Endpoint& endpoint : endpoints) {
     if (!endpoint.is_point_in_time && !state::is_rehearsal_id(endpoint.branch_id)) names.insert(endpoint.name);
   }
   for (const Operation& other : open) add_planned_endpoints(other, names);
@@ -95,7 +96,7 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
     after.stored_projects += others;
   }
   if (may_reach_endpoint_limit(cluster, operation, open)) {
-    std::set<std::string> names = endpoint_names(cluster, operation.tenant, open);
+    HELIUM_ASSIGN(std::set<std::string> names, endpoint_names(cluster, operation.tenant, open));
     before.endpoints = names.size();
     add_planned_endpoints(operation, names);
     after.endpoints = names.size();
@@ -111,7 +112,8 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
 
 Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
   const auto counts = [&](const Endpoint& each) { return each.tenant == tenant && !is_job_endpoint(each); };
-  auto points = std::ranges::count_if(point_in_time_endpoints(cluster), counts);
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, point_in_time_endpoints(cluster));
+  auto points = std::ranges::count_if(endpoints, counts);
   // An unfinished adopted copy runs a primary for a reader that has no endpoint yet.
   if (const state::TenantConfig* project = cluster.config.find_tenant(tenant)) {
     for (const state::TimelineConfig& each : project->timelines)

@@ -192,8 +192,9 @@ bool is_safekeeper_used(const state::ClusterConfig& config, uint64_t id) {
 Result<wire::Membership> change_member(state::Cluster& cluster, const clients::MemberChange& change, bool is_abort,
                                        const std::function<void(const std::string&)>& report_progress,
                                        const std::stop_token& stop) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, change.id));
   // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
-  (void)stop_frozen(cluster, endpoints_on(cluster, change.id));
+  (void)stop_frozen(cluster, endpoints);
   const state::TimelineConfig* timeline = std::as_const(cluster.config).find_timeline(change.id);
   if (timeline == nullptr) return fail(ErrorCode::kNotFound, "the timeline has been deleted");
   walclient::MembershipChange::Config request;

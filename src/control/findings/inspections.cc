@@ -105,7 +105,8 @@ bool are_all_shards_served(const state::ClusterConfig& config, const state::Tena
 void inspect_project(const state::Cluster& cluster, const state::TenantConfig& tenant,
                      const clients::StorageHealth& storage, Findings& findings) {
   const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
-    if (!control::was_used_after_deletion(cluster, tenant, timeline)) return;
+    const Result<bool> was_used = control::was_used_after_deletion(cluster, tenant, timeline);
+    if (!findings.check("state_mismatch", was_used) || !*was_used) return;
     findings.add(
         "state_mismatch",
         fmt::format(
@@ -137,7 +138,8 @@ void inspect_project(const state::Cluster& cluster, const state::TenantConfig& t
     if (conflict.empty()) continue;
     // Conflicting WAL is reported as a problem only if the timeline has endpoints, and otherwise as a warning. A
     // timeline with children but no endpoints may just be the backup that a branch restore keeps.
-    if (!control::endpoints_on(cluster, {tenant.id, timeline.id}).empty()) {
+    const Result<std::vector<state::Endpoint>> endpoints = control::endpoints_on(cluster, {tenant.id, timeline.id});
+    if (!findings.check("state_mismatch", endpoints) || !endpoints->empty()) {
       findings.add("history_conflict", conflict);
     } else if (std::ranges::count(tenant.timelines, timeline.id, &state::TimelineConfig::ancestor_id) > 0) {
       findings.add("unused_history_conflict",
@@ -171,8 +173,10 @@ void inspect_projects(const state::Cluster& cluster, const clients::StorageHealt
     }
   };
   std::set<TenantId> tenants;
-  for (const state::Endpoint& each :
-       scope == Scope::kEverything ? control::load_endpoints(cluster) : control::running_endpoints(cluster)) {
+  const Result<std::vector<state::Endpoint>> endpoints =
+      scope == Scope::kEverything ? control::load_endpoints(cluster) : control::running_endpoints(cluster);
+  findings.check("state_mismatch", endpoints);
+  for (const state::Endpoint& each : endpoints.value_or(std::vector<state::Endpoint>())) {
     tenants.insert(each.tenant);
     attribute(each.tenant, name_of_node(config, state::node_of(config, each)),
               [&] { inspect_endpoint(cluster, each, findings); });

@@ -65,7 +65,7 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_timeline(cluster, id.timeline));
     HELIUM_TRY(set_closed(cluster, id, true));
   }
-  std::vector<state::Endpoint> endpoints = control::endpoints_on(cluster, id);
+  HELIUM_ASSIGN(std::vector<state::Endpoint> endpoints, control::endpoints_on(cluster, id));
   std::erase_if(endpoints, [](const state::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
   // A compute on a node that is down cannot be fenced without safekeepers. It never gets a client of the new timeline.
   std::vector<state::Endpoint> reachable = endpoints;

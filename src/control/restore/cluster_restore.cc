@@ -333,7 +333,8 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
 
 // No other node has survived, so none of the assigned computes can still run.
 Status take_all_endpoints(state::Cluster& cluster) {
-  for (state::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  HELIUM_ASSIGN(std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  for (state::Endpoint& endpoint : endpoints) {
     endpoint.node = cluster.config.own_node;
     HELIUM_TRY(control::stage_endpoint(cluster, endpoint));
     cluster.stage({control::kAssignmentKind, endpoint.name});

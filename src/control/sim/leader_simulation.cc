@@ -345,7 +345,7 @@ std::string LeaderSimulation::finish() {
   run_for(late_requests_.empty() ? 2s : 6s);
   for (int round = 0; round < 30 && daemons.violation.empty() && !find_unsettled().empty(); ++round) run_for(3s);
   expect(find_unsettled().empty(), find_unsettled());
-  const std::vector<Endpoint> endpoints = load_endpoints(*leader_->engine.borrow_cluster().value());
+  const std::vector<Endpoint> endpoints = load_endpoints(*leader_->engine.borrow_cluster().value()).value();
   for (const Endpoint& each : std::span(endpoints).first(std::min<size_t>(endpoints.size(), 20))) {
     const auto serves_it = [&](const auto& node) {
       return node.second.agents.contains(each.name) && daemons.can_commit(node.second.agents.at(each.name));

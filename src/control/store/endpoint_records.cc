@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "common/base/output.h"
 #include "common/state/names.h"
 #include "common/state/suggest.h"
 #include "control/store/documents.h"
@@ -28,16 +27,13 @@ bool belongs_to(const Endpoint& endpoint, const state::TimelineConfig& timeline)
 }
 
 // Returns the endpoints that match any of the queries, sorted by name. Skips documents that cannot be decoded.
-std::vector<Endpoint> select_endpoints(const state::Cluster& cluster, std::vector<state::DocumentQuery> queries) {
+Result<std::vector<Endpoint>> select_endpoints(const state::Cluster& cluster,
+                                               std::vector<state::DocumentQuery> queries) {
   std::vector<Endpoint> endpoints;
   for (state::DocumentQuery& query : queries) {
     query.kind = state::kEndpointKind;
-    const Result<std::vector<state::Document>> documents = cluster.state().records().select(query);
-    if (!documents) {
-      print_progress("warning: could not read the endpoints: {}", documents.error().full_text());
-      continue;
-    }
-    for (const state::Document& document : *documents) {
+    HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().records().select(query));
+    for (const state::Document& document : documents) {
       if (Result<Endpoint> endpoint = state::decode_endpoint(document.body))
         follow_branch(cluster.config, endpoints.emplace_back(std::move(*endpoint)));
     }
@@ -72,17 +68,17 @@ Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string&
                                   : fmt::format("Did you mean {}?", state::join_alternatives(suggestions)));
 }
 
-std::vector<Endpoint> load_endpoints(const state::Cluster& cluster) {
+Result<std::vector<Endpoint>> load_endpoints(const state::Cluster& cluster) {
   return select_endpoints(cluster, {state::DocumentQuery()});
 }
 
-std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id) {
+Result<std::vector<Endpoint>> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id) {
   if (!id.timeline.is_valid()) return select_endpoints(cluster, {{.owner = to_string(id.tenant)}});
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (timeline == nullptr) return {};
-  std::vector<Endpoint> endpoints =
-      select_endpoints(cluster, {{.label = target_label(id.tenant, timeline->branch.id)},
-                                 {.label = target_label(id.tenant, to_string(id.timeline))}});
+  if (timeline == nullptr) return std::vector<Endpoint>();
+  HELIUM_ASSIGN(std::vector<Endpoint> endpoints,
+                select_endpoints(cluster, {{.label = target_label(id.tenant, timeline->branch.id)},
+                                           {.label = target_label(id.tenant, to_string(id.timeline))}}));
   std::erase_if(endpoints, [&](const Endpoint& each) { return !belongs_to(each, *timeline); });
   return endpoints;
 }
@@ -94,15 +90,15 @@ Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::s
   return find_endpoint(cluster, found.back().id);
 }
 
-std::vector<Endpoint> point_in_time_endpoints(const state::Cluster& cluster) {
+Result<std::vector<Endpoint>> point_in_time_endpoints(const state::Cluster& cluster) {
   return select_endpoints(cluster, {{.label = kPointInTimeLabel}});
 }
 
-std::vector<std::string> endpoints_with_port(const state::Cluster& cluster, uint16_t port) {
-  const auto found =
-      cluster.state().records().select({.kind = state::kEndpointKind, .label = fmt::format("port/{}", port)});
+Result<std::vector<std::string>> endpoints_with_port(const state::Cluster& cluster, uint16_t port) {
+  HELIUM_ASSIGN(const auto found, cluster.state().records().select(
+                                      {.kind = state::kEndpointKind, .label = fmt::format("port/{}", port)}));
   std::vector<std::string> names;
-  for (size_t i = 0; found && i < found->size(); ++i) names.push_back((*found)[i].id);
+  for (const state::Document& document : found) names.push_back(document.id);
   return names;
 }
 
@@ -159,10 +155,11 @@ Result<std::vector<state::Document>> endpoint_writes(const state::Cluster& clust
   return std::vector<state::Document>{{kSystemSettingsKind, endpoint.name}, {kLaunchKind, endpoint.name}, document};
 }
 
-wire::ComputeUnits temporary_units(const state::Cluster& cluster, const TenantId& tenant) {
+Result<wire::ComputeUnits> temporary_units(const state::Cluster& cluster, const TenantId& tenant) {
   wire::ComputeUnits units{wire::kUnitsMin, wire::kUnitsMin};
   if (!cluster.config.compute_limits.enabled) return units;
-  for (const Endpoint& other : endpoints_on(cluster, {tenant, {}})) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {tenant, {}}));
+  for (const Endpoint& other : endpoints) {
     if (!is_temporary(other)) units.max = std::max(units.max, other.api_settings.max_units);
   }
   return units;

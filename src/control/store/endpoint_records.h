@@ -18,9 +18,11 @@ inline constexpr const char* kLaunchKind = "launch";
 inline constexpr const char* kSystemSettingsKind = "system_settings";
 
 // Returns the point-in-time endpoints of all projects.
-std::vector<Endpoint> point_in_time_endpoints(const state::Cluster& cluster);
+// Fails if control.db cannot be read.
+Result<std::vector<Endpoint>> point_in_time_endpoints(const state::Cluster& cluster);
 // Returns the names of the endpoints that have this TCP port.
-std::vector<std::string> endpoints_with_port(const state::Cluster& cluster, uint16_t port);
+// Fails if control.db cannot be read.
+Result<std::vector<std::string>> endpoints_with_port(const state::Cluster& cluster, uint16_t port);
 // Removes the endpoint and its ALTER SYSTEM settings from control.db. Remove its directory first, because a directory
 // without a document would be imported again.
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name);
@@ -37,9 +39,11 @@ Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string&
 // Like load_endpoint(), but the kNotFound error is cheap and does not list the other endpoints.
 Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name);
 // Returns all endpoints, sorted by name. Periodic tasks use running_endpoints() instead.
-std::vector<Endpoint> load_endpoints(const state::Cluster& cluster);
+// Fails if control.db cannot be read.
+Result<std::vector<Endpoint>> load_endpoints(const state::Cluster& cluster);
 // Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
-std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id);
+// Fails if control.db cannot be read.
+Result<std::vector<Endpoint>> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id);
 // Looks up an endpoint by Endpoint::id(). Errors: kNotFound.
 Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id);
 // Like store_endpoint(), but the next Cluster::store() commits the endpoint together with its other changes.
@@ -57,6 +61,7 @@ void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint);
 Result<std::vector<state::Document>> endpoint_writes(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Returns the size of a job or a temporary endpoint. It may grow as large as any other endpoint of its project.
-wire::ComputeUnits temporary_units(const state::Cluster& cluster, const TenantId& tenant);
+// Fails if control.db cannot be read.
+Result<wire::ComputeUnits> temporary_units(const state::Cluster& cluster, const TenantId& tenant);
 
 }  // namespace helium::control

@@ -41,7 +41,9 @@ void print_name_completions(NameKind kind) {
   Result<state::Cluster> cluster = state::Cluster::open();
   if (!cluster) return;
   if (kind == NameKind::kEndpoints) {
-    for (const state::Endpoint& endpoint : control::load_endpoints(*cluster)) print_line("{}", endpoint.name);
+    const Result<std::vector<state::Endpoint>> endpoints = control::load_endpoints(*cluster);
+    if (!endpoints) return;
+    for (const state::Endpoint& endpoint : *endpoints) print_line("{}", endpoint.name);
   } else if (kind == NameKind::kTenants) {
     for (const state::TenantConfig& tenant : cluster->config.tenants) print_line("{}", to_string(tenant.id));
   } else if (const auto tenant = clients::find_tenant(cluster->config, "")) {

@@ -167,8 +167,8 @@ Result<json> overview(const state::Cluster& cluster, const findings::Observation
                {"proxy", to_string(node::local_address(config.proxy.listen))},
                {"domain", config.proxy.domain}});
   for (const char* list : {"projects", "shards", "endpoints", "operations"}) page[list] = json::array();
-  for (const state::Endpoint& endpoint : control::load_endpoints(cluster))
-    page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  for (const state::Endpoint& endpoint : endpoints) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = findings::collect(cluster, observed, findings::Scope::kEverything).list;
   page["reconcilers"] = fetch_reconcilers(config);

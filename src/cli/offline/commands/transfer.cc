@@ -90,8 +90,8 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
                                           : process::restricted_environment(),
       .stdout_fd = report.get(),
       .die_with_parent = true};
-  HELIUM_ASSIGN(const pid_t child,
-                node::spawn_transfer(cluster, control::temporary_units(cluster, dir.id.tenant), command));
+  HELIUM_ASSIGN(const wire::ComputeUnits units, control::temporary_units(cluster, dir.id.tenant));
+  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, units, command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
     if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);

@@ -39,7 +39,8 @@ Result<std::vector<state::Endpoint>> become_first_node(state::Cluster& cluster, 
   if (const std::optional<std::string> owner = state::port_owner(trial, first.port))
     return fail(ErrorCode::kExists, fmt::format("port {} belongs to {}", first.port, *owner), port_hint);
   HELIUM_TRY(process::wait_for_port({first.host, first.port}, "the node agent", port_hint));
-  std::vector<state::Endpoint> running = control::running_among(cluster, control::load_endpoints(cluster));
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::load_endpoints(cluster));
+  std::vector<state::Endpoint> running = control::running_among(cluster, endpoints);
 
   print_line("Stopping the cluster, so that its daemons can move to {}.", first.host);
   HELIUM_TRY(tolerate_unclean_stop(stop_cluster_and_unit(node::StopMode::kFast)));

@@ -142,7 +142,7 @@ void delete_branch(Call& call, control::Operation& operation, state::Instant now
   if (is_permanent && timeline.branch.expires_at != 0 && !control::listed_children(call.project(), timeline).empty())
     reject_request(kNotAllowed, "the branch has child branches that need its data, so it cannot be deleted permanently",
                    "Delete its child branches first, or delete it with a recovery period.");
-  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline.id});
+  or_throw(control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline.id}));
   or_throw(control::plan_deletion(call.project(), operation, timeline, now));
   timeline.branch.is_purging = is_permanent;
 }
@@ -219,7 +219,7 @@ void read_replaced_branch(Call& call, control::Operation& operation, const Input
         fmt::format("branch '{}' cannot be replaced, because it is the parent of the new branch", old.branch_name),
         "Choose another name, or restore the branch.");
   or_throw(control::plan_replacement(call.project(), operation, old));
-  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, old.id});
+  or_throw(control::save_endpoints_for_recovery(call.cluster, {operation.tenant, old.id}));
   call.audit_details["replaces"] = old.branch.id;
 }
 

@@ -128,7 +128,7 @@ json get_endpoint(Call& call) {
 
 json list_endpoints(Call& call) {
   const TimelineId only = call.path.contains("branch") ? call.branch().id : TimelineId();
-  std::vector<state::Endpoint> endpoints = control::endpoints_on(call.cluster, {call.project().id, only});
+  std::vector<state::Endpoint> endpoints = or_throw(control::endpoints_on(call.cluster, {call.project().id, only}));
   std::erase_if(endpoints, [&](const state::Endpoint& each) {
     return !is_authorized(call, Permission::kUseBranch, {.branch_id = each.branch_id});
   });

@@ -51,7 +51,7 @@ void check_egress(const Call& call, const Input& input) {
 // Tries the settings of a new endpoint, and limits the shared memory of the existing ones.
 void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
                                const std::map<std::string, std::string>& before) {
-  for (state::Endpoint& endpoint : control::endpoints_on(call.cluster, {tenant.id, {}})) {
+  for (state::Endpoint& endpoint : or_throw(control::endpoints_on(call.cluster, {tenant.id, {}}))) {
     const auto after = control::effective_pg_settings(call.cluster.config, tenant.id, endpoint.settings);
     if (!endpoint.is_point_in_time && !state::serves_source(endpoint))
       or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
@@ -66,7 +66,7 @@ void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
 
 // Primaries start first, because a standby needs the new wal_level of its primary.
 void restart_running_endpoints(Call& call, const TenantId& tenant, control::Operation& operation) {
-  std::vector<state::Endpoint> running = control::endpoints_on(call.cluster, {tenant, {}});
+  std::vector<state::Endpoint> running = or_throw(control::endpoints_on(call.cluster, {tenant, {}}));
   std::erase_if(running, [&](const auto& each) { return !control::is_running_or_launching(call.cluster, each); });
   std::ranges::stable_partition(running, &state::Endpoint::is_primary);
   for (const state::Endpoint& endpoint : running) {

@@ -118,7 +118,7 @@ void update_project(Call& call, control::Operation& operation, state::Instant) {
 }
 
 void delete_project(Call& call, control::Operation& operation, state::Instant now) {
-  control::save_endpoints_for_recovery(call.cluster, {operation.tenant, {}});
+  or_throw(control::save_endpoints_for_recovery(call.cluster, {operation.tenant, {}}));
   or_throw(control::plan_project_deletion(call.project(), operation, now));
 }
 

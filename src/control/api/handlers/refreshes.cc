@@ -127,7 +127,7 @@ void expire_generations(Call& call) {
       state::TimelineConfig* const timeline = take_expired_branch(call.project(), refresh);
       if (timeline == nullptr) reject_request(kObjectLocked, "another request has just changed the branch");
       call.audit_details["branch"] = timeline->branch.id;
-      control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline->id});
+      or_throw(control::save_endpoints_for_recovery(call.cluster, {operation.tenant, timeline->id}));
       or_throw(control::plan_deletion(call.project(), operation, *timeline, now));
       control::stage_refresh(call.cluster, refresh);
     });

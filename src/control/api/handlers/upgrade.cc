@@ -47,7 +47,7 @@ void upgrade_branch(Call& call) {
     use_settings_of_primary(call, operation);
     or_throw(control::finish_upgrade_plan(call.project(), operation));
     // Reject settings that the new version lacks before any endpoint is stopped.
-    for (state::Endpoint endpoint : control::endpoints_on(call.cluster, {operation.tenant, source_id})) {
+    for (state::Endpoint endpoint : or_throw(control::endpoints_on(call.cluster, {operation.tenant, source_id}))) {
       if (endpoint.mode == EndpointMode::kStatic ||
           control::effective_pg_settings(call.cluster.config, endpoint.tenant, endpoint.settings).empty())
         continue;

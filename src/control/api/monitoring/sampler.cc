@@ -99,9 +99,10 @@ void sample_endpoint(const state::Cluster& cluster, const state::Endpoint& endpo
 }
 
 // Each project gets its own task, so that an endpoint that hangs delays no other project.
-void sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
+Status sample_running_endpoints(const state::Cluster& cluster, control::Engine& engine) {
   std::map<TenantId, std::vector<state::Endpoint>> by_project;
-  for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> running, control::running_endpoints(cluster));
+  for (const state::Endpoint& endpoint : running) {
     if (!state::is_temporary(endpoint) && !state::serves_source(endpoint))
       by_project[endpoint.tenant].push_back(endpoint);
   }
@@ -112,6 +113,7 @@ void sample_running_endpoints(const state::Cluster& cluster, control::Engine& en
   }
   const MutexLock lock(latest_samples.mutex);
   std::erase_if(latest_samples.by_endpoint, [](const auto& each) { return each.second.is_outdated(); });
+  return {};
 }
 
 }  // namespace
@@ -132,8 +134,7 @@ Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, cons
 
 void add_chart_reconcilers(control::Engine& engine) {
   engine.add_reconciler("charts", std::chrono::seconds(kSampleIntervalSeconds), [&engine](state::Cluster& cluster) {
-    if (people::has_users(cluster)) sample_running_endpoints(cluster, engine);
-    return Status();
+    return people::has_users(cluster) ? sample_running_endpoints(cluster, engine) : Status();
   });
   engine.add_reconciler("chart upload", std::chrono::seconds(30), [](state::Cluster& cluster) {
     return chart_store(cluster).upload(state::unix_millis() / 1000, store_opener(cluster));

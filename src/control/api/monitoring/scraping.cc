@@ -24,7 +24,7 @@ bool has_metrics_key(const state::Cluster& cluster, const http::Request& request
 
 // Returns the targets in the format of Prometheus's HTTP service discovery. All have the address that the client has
 // used. No label may be called `node`, `zone` or `daemon`, because Prometheus would rename the metrics' own labels.
-json list_scrape_targets(const state::Cluster& cluster, const http::Request& request) {
+Result<json> list_scrape_targets(const state::Cluster& cluster, const http::Request& request) {
   json targets = json::array();
   const auto add = [&](const std::string& path, json labels) {
     labels["__metrics_path__"] = path;
@@ -40,7 +40,8 @@ json list_scrape_targets(const state::Cluster& cluster, const http::Request& req
                                          {"component", daemon.id.substr(0, daemon.id.find('-'))}});
     }
   }
-  for (const state::Endpoint& endpoint : control::running_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> running, control::running_endpoints(cluster));
+  for (const state::Endpoint& endpoint : running) {
     add("/metrics/endpoints/" + endpoint.id(), {{"instance", endpoint.id()},
                                                 {"instance_node", state::node_name_of(cluster.config, endpoint)},
                                                 {"component", "endpoint"},
@@ -86,7 +87,11 @@ http::Server::Handler with_scraping(control::Engine& engine, http::Server::Handl
     if (!has_metrics_key(**cluster, request))
       return {401, json_text({{"msg", "the request has no valid key for metrics"},
                               {"hint", "Create one with 'helium api-key create NAME --metrics'."}})};
-    if (path.size() == 2 && path[1] == "targets") return {200, json_text(list_scrape_targets(**cluster, request))};
+    if (path.size() == 2 && path[1] == "targets") {
+      const Result<json> targets = list_scrape_targets(**cluster, request);
+      if (!targets) return http::error_response({ErrorCode::kUnavailable, "the server cannot read its state"});
+      return {200, json_text(*targets)};
+    }
     if (path.size() == 3 && path[1] == "endpoints") return scrape_on_leader(request);
     if (path.size() == 4 && path[1] == "nodes")
       return node::metrics_response(scrape_daemon(**cluster, path[2], path[3]));

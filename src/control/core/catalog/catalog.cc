@@ -221,7 +221,7 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
 
 Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
-  const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
   const Endpoint* primary = primary_among(endpoints, id.timeline);
   if (primary == nullptr || has_pending_changes(known)) return known;
   if (compute_state(cluster, *primary) == ComputeState::kRunning) {
@@ -232,7 +232,7 @@ Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimel
 
 Result<Catalog> last_known_catalog(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
-  const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
   const Endpoint* primary = primary_among(endpoints, id.timeline);
   return primary == nullptr || has_pending_changes(known) ? known : merge_saved_catalog(cluster, *primary, known);
 }

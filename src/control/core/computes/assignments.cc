@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "common/base/output.h"
 #include "common/base/text/fields.h"
 #include "common/state/config.h"
 #include "control/clients/placement/choice.h"
@@ -105,16 +106,19 @@ Result<std::vector<Assignment>> active_assignments_on(const state::Cluster& clus
   return select_assignments(cluster, active_label(node), -1);
 }
 
-std::vector<Endpoint> running_endpoints(const state::Cluster& cluster) {
+Result<std::vector<Endpoint>> running_endpoints(const state::Cluster& cluster) {
   std::vector<Endpoint> running;
   for (const state::NodeConfig& node : cluster.config.nodes) {
-    for (const Assignment& each : active_assignments_on(cluster, node.id).value_or(std::vector<Assignment>())) {
+    HELIUM_ASSIGN(const std::vector<Assignment> assignments, active_assignments_on(cluster, node.id));
+    for (const Assignment& each : assignments) {
       // Nothing is recorded while helium_node is down.
       if (node.id == cluster.config.own_node &&
           (node::is_frozen(cluster, each.name) || !process::running_pid(cluster.endpoint_files(each.name).pid_file)))
         continue;
-      Result<Endpoint> endpoint = find_endpoint(cluster, each.name);
-      if (endpoint && each.is_running) running.push_back(std::move(*endpoint));
+      HELIUM_ASSIGN(const auto document, unless_missing(cluster.state().find(state::kEndpointKind, each.name)));
+      if (!document || !each.is_running) continue;
+      if (Result<Endpoint> endpoint = state::decode_endpoint(document->body))
+        follow_branch(cluster.config, running.emplace_back(std::move(*endpoint)));
     }
   }
   std::ranges::sort(running, {}, &Endpoint::name);
@@ -185,7 +189,9 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
 }
 
 std::vector<state::Endpoint> local_endpoints(const state::Cluster& cluster) {
-  std::vector<state::Endpoint> endpoints = load_endpoints(cluster);
+  Result<std::vector<state::Endpoint>> stored = load_endpoints(cluster);
+  if (!stored) print_progress("warning: could not read the endpoints: {}", stored.error().full_text());
+  std::vector<state::Endpoint> endpoints = std::move(stored).value_or(std::vector<state::Endpoint>());
   std::erase_if(endpoints, [&](const state::Endpoint& each) { return !state::is_local(cluster.config, each); });
   std::set<std::string> recorded;
   for (const state::Endpoint& each : endpoints) recorded.insert(each.name);

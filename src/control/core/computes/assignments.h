@@ -55,8 +55,8 @@ Result<std::vector<Assignment>> assignments_on(const state::Cluster& cluster, st
 Result<std::vector<Assignment>> active_assignments_on(const state::Cluster& cluster, state::NodeId node);
 
 // Returns the endpoints that were last seen running, sorted by name. A frozen one does not count. The cost does not
-// depend on the number of suspended endpoints.
-std::vector<Endpoint> running_endpoints(const state::Cluster& cluster);
+// depend on the number of suspended endpoints. Fails if control.db or an assignment in it cannot be read.
+Result<std::vector<Endpoint>> running_endpoints(const state::Cluster& cluster);
 
 // Returns true for a node that can have assignments: one with the role compute or control.
 bool may_run_endpoints(const state::NodeConfig& node);
@@ -82,7 +82,9 @@ Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::
                                                                    const ComputeNodeRecords& records);
 placement::ComputeView view_compute(const state::Cluster& cluster, const ComputeNodeRecords& records,
                                     const Endpoint& endpoint);
-// Returns the endpoints whose directory or processes may be on this machine.
+// Returns the endpoints whose directory or processes may be on this machine. If control.db cannot be read, prints a
+// warning and returns those whose assignment is saved on this machine, so that 'helium stop' and 'helium logs' still
+// work.
 std::vector<state::Endpoint> local_endpoints(const state::Cluster& cluster);
 
 }  // namespace helium::control

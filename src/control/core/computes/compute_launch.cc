@@ -39,7 +39,7 @@ Result<node::LaunchedCompute> launch_compute(const state::Cluster& cluster, cons
                                              const std::vector<std::string>& flags,
                                              std::optional<uint64_t> latest_term) {
   HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
-  drop_stale_role_caches(cluster, endpoint);
+  HELIUM_TRY(drop_stale_role_caches(cluster, endpoint));
   HELIUM_ASSIGN(std::vector<state::Document> writes, wait_for_replaced_primaries(cluster, endpoint));
   const state::NodeId node = node_of(cluster.config, endpoint);
   const bool is_own_node = node == cluster.config.own_node;

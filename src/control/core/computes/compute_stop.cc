@@ -95,7 +95,7 @@ AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& en
     if (cluster.config.nodes.size() > 1) HELIUM_TRY(record_replaced_primary(cluster, endpoint, assignment.node));
     if (assignment.timeline != to_string(endpoint.timeline)) return {};
     // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
-    const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
+    HELIUM_ASSIGN(const std::vector<RunningPrimary> others, conflicting_primaries(cluster, endpoint));
     if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return {};
     if (std::ranges::count(others, ComputeState::kStarting, &RunningPrimary::state) > 0)
       return fail(ErrorCode::kUnavailable, "another primary of the branch is starting", "Try again.");
@@ -104,14 +104,16 @@ AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& en
   return host;
 }
 
-void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {
-  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+Status drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
+  for (const Endpoint& other : endpoints) {
     const fs::path dir = cluster.endpoint_files(other.name).dir;
     if (!other.conflicts_with(endpoint)) continue;
     if (::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
     // Its node must not wake it either. If that cannot be ensured, this endpoint's election still fences it.
     if (!find_compute(cluster, other)) (void)end_assignment(cluster, other);
   }
+  return {};
 }
 
 Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {

@@ -33,7 +33,8 @@ Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint);
 AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
-void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
+// Fails if control.db cannot be read.
+Status drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
 // A sandbox is killed after 6 s. Its processes then need time to exit, because their processor limit still applies.
 inline constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(30);
 

@@ -41,7 +41,7 @@ Status stop_frozen_before_launch(const state::Cluster& cluster, const Endpoint& 
   if (!cluster.config.compute_limits.enabled || starting.mode == EndpointMode::kStatic ||
       node::simulates_separate_machines())
     return {};
-  std::vector<Endpoint> others = endpoints_on(cluster, {starting.tenant, starting.timeline});
+  HELIUM_ASSIGN(std::vector<Endpoint> others, endpoints_on(cluster, {starting.tenant, starting.timeline}));
   std::erase_if(others, [&](const Endpoint& each) { return each.name == starting.name || !each.is_primary(); });
   return stop_frozen(cluster, std::move(others));
 }

@@ -290,9 +290,10 @@ bool RunningPrimary::is_serving() const {
   return state == ComputeState::kStarting || state == ComputeState::kRunning || state == ComputeState::kStopping;
 }
 
-std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint) {
+Result<std::vector<RunningPrimary>> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<RunningPrimary> primaries;
-  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  HELIUM_ASSIGN(std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
+  for (Endpoint& other : endpoints) {
     if (!other.conflicts_with(endpoint)) continue;
     const ComputeState state = compute_state(cluster, other);
     if (state != ComputeState::kStopped && state != ComputeState::kFenced)

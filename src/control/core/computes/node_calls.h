@@ -81,7 +81,8 @@ struct RunningPrimary {
   bool is_serving() const;
 };
 // Returns the other primaries of the endpoint's branch whose agent is running.
-std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint);
+// Fails if control.db cannot be read.
+Result<std::vector<RunningPrimary>> conflicting_primaries(const state::Cluster& cluster, const Endpoint& endpoint);
 // Returns the agent's warnings about a successful start, one line each.
 std::vector<std::string> compute_notices(const state::Cluster& cluster, const Endpoint& endpoint);
 

@@ -20,7 +20,9 @@ namespace {
 // Returns a node with which the endpoint works better than with others, or 0.
 state::NodeId preferred_node(const state::Cluster& cluster, const Endpoint& endpoint, bool has_run) {
   // Agents reach an agent that has a TCP port only on their own node.
-  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  // This is only a preference, so a failed read is ignored.
+  for (const Endpoint& other :
+       endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}).value_or(std::vector<Endpoint>())) {
     if (endpoint.mode == EndpointMode::kStandby && other.is_primary() && other.autostart &&
         (other.http_port != 0 || endpoint.http_port != 0))
       return node_of(cluster.config, other);

@@ -125,7 +125,10 @@ void remove_unused_adopted_copies(Engine& engine, state::Cluster& cluster, Tenan
   for (const auto& entry : lock_names) {
     const TenantTimelineId id{tenant_id, entry.first};
     const NamedLock lock(entry.second, Timeout(0));
-    if (!lock || !cluster.refresh() || std::ranges::any_of(endpoints_on(cluster, id), is_in_use)) continue;
+    if (!lock || !cluster.refresh()) continue;
+    const Result<std::vector<Endpoint>> endpoints = endpoints_on(cluster, id);
+    // A copy whose endpoints cannot be read counts as in use.
+    if (!endpoints || std::ranges::any_of(*endpoints, is_in_use)) continue;
     (void)engine.submit(cluster, {.tenant = tenant_id}, [&](Operation& operation, state::Instant now) -> Status {
       state::TimelineConfig* copy = cluster.config.find_timeline(id);
       if (copy == nullptr) return fail(kObjectNotFound, "branch not found");

@@ -107,7 +107,8 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
 
 // Marks the endpoint to be started by 'helium start', and unmarks the branch's other primaries.
 Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage) {
-  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  HELIUM_ASSIGN(std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
+  for (Endpoint& other : endpoints) {
     if (!other.conflicts_with(endpoint) || !other.autostart) continue;
     other.autostart = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
@@ -153,6 +154,11 @@ Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& en
   return stop_computes(cluster, starting, node::StopMode::kImmediate, kEndpointImmediateStopTimeout);
 }
 
+// Reports an error that must not interrupt a start, because the endpoint's agent has already been launched.
+void warn_on_failure(std::string_view action, const Status& status) {
+  if (!status) print_line("warning: could not {}: {}", action, status.error().full_text());
+}
+
 // Called after `endpoint` has won its election. Waits for the previous primaries to exit, and reports the takeover.
 void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
                      const std::vector<RunningPrimary>& primaries) {
@@ -169,7 +175,7 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
     }
   }
   // A previous primary may have suspended in the meantime, and saved a role list for the proxy that is now out of date.
-  if (!primaries.empty()) drop_stale_role_caches(cluster, endpoint);
+  if (!primaries.empty()) warn_on_failure("delete the outdated role lists", drop_stale_role_caches(cluster, endpoint));
 }
 
 // After a takeover, kills the PostgreSQL processes of replaced primaries whose agent does not respond. The new
@@ -262,7 +268,8 @@ struct Launch {
 // route ends the reads of a primary whose node does not respond.
 Status end_primaries_on_other_nodes(state::Cluster& cluster, const Endpoint& endpoint) {
   const state::NodeId target = node_of(cluster.config, endpoint);
-  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  HELIUM_ASSIGN(std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
+  for (Endpoint& other : endpoints) {
     const state::NodeId node = node_of(cluster.config, other);
     if (!other.conflicts_with(endpoint) || node == target) continue;
     HELIUM_ASSIGN(const ReplacedPrimaries replaced, load_replaced_primaries(cluster, endpoint));
@@ -288,7 +295,8 @@ Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& reques
     print_line("endpoint {} is not started, because {}", endpoint.name, quota.error().message);
     return false;
   }
-  const std::vector<RunningPrimary>& primaries = launch.primaries = conflicting_primaries(cluster, endpoint);
+  HELIUM_ASSIGN(launch.primaries, conflicting_primaries(cluster, endpoint));
+  const std::vector<RunningPrimary>& primaries = launch.primaries;
   for (const RunningPrimary& primary : primaries)
     launch.primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
   const auto serving = std::ranges::find_if(primaries, &RunningPrimary::is_serving);
@@ -351,7 +359,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, const L
     HELIUM_ASSIGN(const bool must_wait, launch_endpoint(cluster, name, request, launch));
     if (!must_wait) return {};
     const Endpoint& endpoint = launch.endpoint;
-    notify_primaries(cluster, endpoint);
+    warn_on_failure("notify the primaries", notify_primaries(cluster, endpoint));
     const Status ready = wait_for_compute(cluster, endpoint, launch.compute);
     if (!ready) {
       launch.compute.cancel_pipe.reset();  // Closing the pipe makes the agent exit, unless it was already elected.
@@ -366,7 +374,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, const L
       // A client that waits for a wake would not see the notices, and they cost a round trip.
       if (!prints_to_log())
         for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
-      if (endpoint.is_primary()) notify_standbys(cluster, endpoint);
+      if (endpoint.is_primary()) warn_on_failure("notify the standbys", notify_standbys(cluster, endpoint));
       return {};
     }
     // Retry if an outgoing connection took the port between the check and the launch.
@@ -395,7 +403,7 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
   // A job may read a snapshot, and a deleted branch that others descend from.
   if (is_job_endpoint(endpoint) && !tenant.project.deleted && !timeline->branch.is_listed()) return {};
   if (endpoint.is_point_in_time) {
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, timeline->id});
+    HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, timeline->id}));
     if (const Endpoint* primary = primary_among(endpoints, timeline->id))
       HELIUM_TRY(check_may_start(cluster, *primary));
   }
@@ -462,11 +470,13 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
   const Result<state::WorkLock> timeline = state::lock_timeline(cluster, endpoint.timeline);
   if (!launches || !timeline || !cluster.load() || find_compute(cluster, endpoint)) return;
   if (!clients::check_pageserver(cluster.config, endpoint.tenant)) return;
-  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  const Result<std::vector<Endpoint>> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
+  if (!endpoints) return print_line("{}", endpoints.error().full_text());
+  for (const Endpoint& other : *endpoints) {
     if (!other.conflicts_with(endpoint) || !other.autostart) continue;
-    if (std::ranges::any_of(conflicting_primaries(cluster, other), &RunningPrimary::is_serving) ||
-        !check_may_start(cluster, other))
-      continue;
+    const Result<std::vector<RunningPrimary>> primaries = conflicting_primaries(cluster, other);
+    if (!primaries) return print_line("{}", primaries.error().full_text());
+    if (std::ranges::any_of(*primaries, &RunningPrimary::is_serving) || !check_may_start(cluster, other)) continue;
     if (const ComputeState state = compute_state(cluster, other); find_compute(cluster, other)) {
       if (state == ComputeState::kUnresponsive || state == ComputeState::kStopping || !is_superseded(cluster, other))
         continue;
@@ -503,9 +513,12 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   if (error)
     return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", dir.string(), error.message()));
   HELIUM_TRY(remove_endpoint_record(cluster, name));
-  if (current && endpoints_on(cluster, {current->tenant, current->timeline}).empty())
-    node::remove_unused_primary_lock(cluster, *current);
-  if (current) publish_routes(cluster, {current->tenant, current->timeline});
+  if (current) {
+    // If the other endpoints cannot be read, the lock file counts as in use.
+    const Result<std::vector<Endpoint>> others = endpoints_on(cluster, {current->tenant, current->timeline});
+    if (others && others->empty()) node::remove_unused_primary_lock(cluster, *current);
+    publish_routes(cluster, {current->tenant, current->timeline});
+  }
   print_line("endpoint {} destroyed", name);
   return {};
 }

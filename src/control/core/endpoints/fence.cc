@@ -27,9 +27,10 @@ Result<Lsn> win_election(walclient::WalProposer::Options options) {
   return elected.start_lsn;
 }
 
-bool has_primary_process(const state::Cluster& cluster, const TenantTimelineId& id) {
-  return node::is_primary_lock_held(cluster, id.timeline) ||
-         std::ranges::any_of(running_among(cluster, endpoints_on(cluster, id)), &Endpoint::is_primary);
+Result<bool> has_primary_process(const state::Cluster& cluster, const TenantTimelineId& id) {
+  if (node::is_primary_lock_held(cluster, id.timeline)) return true;
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
+  return std::ranges::any_of(running_among(cluster, endpoints), &Endpoint::is_primary);
 }
 
 }  // namespace
@@ -71,7 +72,9 @@ Result<bool> fence_remaining_primaries(const state::Cluster& cluster, const Tena
   bool has_fenced = false;
   for (const state::TimelineConfig& timeline : tenant->timelines) {
     if (id.timeline.is_valid() && timeline.id != id.timeline) continue;
-    if (!timeline.has_wal() || !has_primary_process(cluster, {id.tenant, timeline.id})) continue;
+    if (!timeline.has_wal()) continue;
+    HELIUM_ASSIGN(const bool has_primary, has_primary_process(cluster, {id.tenant, timeline.id}));
+    if (!has_primary) continue;
     HELIUM_TRY(fence_timeline(cluster, {id.tenant, timeline.id}));
     has_fenced = true;
   }

@@ -32,7 +32,7 @@ std::map<std::string, std::string> select_library_settings(const std::map<std::s
 
 Result<std::map<std::string, std::string>> load_library_settings(const state::Cluster& cluster,
                                                                  const TenantTimelineId& id) {
-  const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
   const Endpoint* const primary = primary_among(endpoints, id.timeline);
   if (primary == nullptr) return select_library_settings(effective_pg_settings(cluster.config, id.tenant, {}));
   std::map<std::string, std::string> settings = effective_pg_settings(cluster.config, id.tenant, primary->settings);

@@ -45,7 +45,7 @@ Status wake_to_clear_secrets(state::Cluster& cluster, const std::string& branch_
   if (!id) return {};
   HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, id->timeline));
   if (!catalog.clears_secrets) return {};
-  const std::vector<Endpoint> endpoints = endpoints_on(cluster, *id);
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, *id));
   const Endpoint* primary = primary_among(endpoints, id->timeline);
   return primary != nullptr ? wake_endpoint(cluster, primary->name) : Status();
 }

@@ -16,14 +16,17 @@ namespace helium::control {
 Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster) {
   if (cluster.config.isolation.enabled) return std::pair<uint16_t, uint16_t>(0, 0);
   const std::string host = endpoint_host(cluster.config);
-  const auto is_usable = [&](uint16_t port) {
-    return endpoints_with_port(cluster, port).empty() && !state::port_owner(cluster.config, port) &&
-           process::is_port_free({host, port});
+  const auto is_usable = [&](uint16_t port) -> Result<bool> {
+    HELIUM_ASSIGN(const std::vector<std::string> users, endpoints_with_port(cluster, port));
+    return users.empty() && !state::port_owner(cluster.config, port) && process::is_port_free({host, port});
   };
   for (uint32_t port = cluster.config.endpoint_port; port + 1 <= UINT16_MAX; port += 2) {
     const auto pg_port = static_cast<uint16_t>(port);
     const auto http_port = static_cast<uint16_t>(port + 1);
-    if (is_usable(pg_port) && is_usable(http_port)) return std::pair(pg_port, http_port);
+    HELIUM_ASSIGN(const bool is_pg_port_usable, is_usable(pg_port));
+    if (!is_pg_port_usable) continue;
+    HELIUM_ASSIGN(const bool is_http_port_usable, is_usable(http_port));
+    if (is_http_port_usable) return std::pair(pg_port, http_port);
   }
   return fail(ErrorCode::kNotFound,
               fmt::format("could not find two free ports from {} upwards", cluster.config.endpoint_port),
@@ -44,7 +47,8 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner),
                   "Choose another port.");
     }
-    for (const std::string& other : endpoints_with_port(cluster, port)) {
+    HELIUM_ASSIGN(const std::vector<std::string> users, endpoints_with_port(cluster, port));
+    for (const std::string& other : users) {
       if (other == endpoint.name) continue;
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other),
                   "Choose another port.");

@@ -55,19 +55,21 @@ std::string peer_address(const state::Cluster& cluster, const Endpoint& caller, 
 
 // Returns the agent addresses of all primaries of a standby's timeline. The standby finds out itself which one is
 // running.
-std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
+Result<std::vector<std::string>> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby && !endpoint.is_follower()) return apis;
-  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
+  for (const Endpoint& other : endpoints) {
     if (other.is_primary() && other.timeline == endpoint.timeline)
       apis.push_back(peer_address(cluster, endpoint, other));
   }
   return apis;
 }
 
-std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const Endpoint& primary) {
+Result<std::vector<std::string>> standby_apis_for(const state::Cluster& cluster, const Endpoint& primary) {
   std::vector<std::string> apis;
-  for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {primary.tenant, primary.timeline}));
+  for (const Endpoint& other : endpoints) {
     if (other.mode == EndpointMode::kStandby) apis.push_back(peer_address(cluster, primary, other));
   }
   return apis;
@@ -129,13 +131,13 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
   Endpoint sized = endpoint;
   if (is_temporary(endpoint)) {
-    const wire::ComputeUnits units = temporary_units(cluster, endpoint.tenant);
+    HELIUM_ASSIGN(const wire::ComputeUnits units, temporary_units(cluster, endpoint.tenant));
     sized.api_settings.min_units = units.min;
     sized.api_settings.max_units = units.max;
   }
-  json registration = parse_json(encode_endpoint(
-      sized, cluster.config, described, pg_bin_dir, storage,
-      endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint)));
+  HELIUM_ASSIGN(const std::vector<std::string> peer_apis,
+                endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
+  json registration = parse_json(encode_endpoint(sized, cluster.config, described, pg_bin_dir, storage, peer_apis));
   HELIUM_ASSIGN(const json inherited, inherited_fields(cluster, endpoint));
   registration.update(inherited);
   return registration.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
@@ -197,26 +199,32 @@ Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpo
                        json{{"seconds", endpoint.api_settings.effective_suspend_timeout_seconds()}}.dump());
 }
 
-void notify_standbys(const state::Cluster& cluster, const Endpoint& primary) {
-  for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
+Status notify_standbys(const state::Cluster& cluster, const Endpoint& primary) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {primary.tenant, primary.timeline}));
+  for (const Endpoint& standby : endpoints) {
     if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
-    const Status sent = send_to_agent(cluster, standby, "primary", "the primary's address",
-                                      json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    HELIUM_ASSIGN(const std::vector<std::string> apis, primary_apis_for(cluster, standby));
+    const Status sent =
+        send_to_agent(cluster, standby, "primary", "the primary's address", json{{"primary_apis", apis}}.dump());
     if (!sent) print_line("warning: {}", sent.error().full_text());
   }
+  return {};
 }
 
-void notify_primaries(const state::Cluster& cluster, const Endpoint& standby) {
-  if (standby.mode != EndpointMode::kStandby) return;
+Status notify_primaries(const state::Cluster& cluster, const Endpoint& standby) {
+  if (standby.mode != EndpointMode::kStandby) return {};
   // With limits, a primary needs to know of every standby, because it is frozen only if it has none.
   if (!cluster.config.compute_limits.enabled &&
       !effective_pg_settings(cluster.config, standby.tenant, standby.settings).contains("hot_standby_feedback"))
-    return;
-  for (const Endpoint& primary : endpoints_on(cluster, {standby.tenant, standby.timeline})) {
+    return {};
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {standby.tenant, standby.timeline}));
+  for (const Endpoint& primary : endpoints) {
     if (!primary.is_primary() || !find_compute(cluster, primary)) continue;
-    const json body{{"standby_apis", standby_apis_for(cluster, primary)}};
+    HELIUM_ASSIGN(const std::vector<std::string> apis, standby_apis_for(cluster, primary));
+    const json body{{"standby_apis", apis}};
     (void)call_agent(cluster, primary, "PUT", "/v1/standbys", body.dump(), std::chrono::seconds(1));
   }
+  return {};
 }
 
 Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {

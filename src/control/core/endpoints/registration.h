@@ -29,11 +29,13 @@ Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& 
 // Sends the endpoint's suspend timeout to its agent, if one is running.
 Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends each running standby of the branch the agent addresses of the branch's primaries, to which it sends hot standby
-// feedback. Prints failures as warnings.
-void notify_standbys(const state::Cluster& cluster, const Endpoint& primary);
+// feedback. Prints a warning for each standby that cannot be notified.
+// Fails if control.db cannot be read.
+Status notify_standbys(const state::Cluster& cluster, const Endpoint& primary);
 // Notifies the branch's running primary of a standby that is about to start, so that the primary can request its
 // feedback after a crash. This is best effort.
-void notify_primaries(const state::Cluster& cluster, const Endpoint& standby);
+// Fails if control.db cannot be read.
+Status notify_primaries(const state::Cluster& cluster, const Endpoint& standby);
 
 // Imports the endpoints that have a directory but no document, because control.db was replaced by an older copy. Skips
 // directories whose registration is damaged or cannot be trusted.

@@ -145,10 +145,29 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
   return is_complete;
 }
 
+// Removes the routes of a timeline, or of the whole tenant if `id` has no timeline, because their rules may be
+// outdated. It searches the route files, because reading the endpoints has failed with `cause`.
+void remove_routes_after_failed_read(const state::Cluster& cluster, const TenantTimelineId& id, const Error& cause) {
+  print_progress("could not publish routes of tenant {}, so the proxy rejects their clients for now: {}",
+                 to_string(id.tenant), cause.full_text());
+  std::error_code error;
+  for (fs::directory_iterator entry(routes_dir(cluster), error), end; !error && entry != end; entry.increment(error)) {
+    const auto route = wire::parse_route(read_text_file(entry->path()).value_or(""));
+    if (route && route->project == to_string(id.tenant) &&
+        (!id.timeline.is_valid() || route->timeline == to_string(id.timeline)))
+      remove_route(cluster, entry->path().stem());
+  }
+}
+
 // Publishes all routes of a tenant, and adds their ids to `ids`. Returns false if one could not be written.
 bool publish_tenant(const state::Cluster& cluster, const state::TenantConfig& tenant, std::set<std::string>& ids) {
   std::map<TimelineId, std::vector<Endpoint>> by_timeline;
-  for (Endpoint& endpoint : endpoints_on(cluster, {tenant.id, {}})) {
+  Result<std::vector<Endpoint>> endpoints = endpoints_on(cluster, {tenant.id, {}});
+  if (!endpoints) {
+    remove_routes_after_failed_read(cluster, {tenant.id, {}}, endpoints.error());
+    return false;
+  }
+  for (Endpoint& endpoint : *endpoints) {
     ids.insert(endpoint.id());
     by_timeline[endpoint.timeline].push_back(std::move(endpoint));
   }
@@ -186,9 +205,11 @@ bool publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
   const state::TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
   const PendingWork pending = pending_work_of(cluster, id.tenant);
   bool is_complete = true;
-  for (; timeline != nullptr; timeline = state::predecessor_of(tenant, *timeline))
-    is_complete &=
-        publish_timeline(cluster, tenant, *timeline, endpoints_on(cluster, {tenant.id, timeline->id}), pending);
+  for (; timeline != nullptr; timeline = state::predecessor_of(tenant, *timeline)) {
+    const Result<std::vector<Endpoint>> endpoints = endpoints_on(cluster, {tenant.id, timeline->id});
+    if (!endpoints) remove_routes_after_failed_read(cluster, {tenant.id, timeline->id}, endpoints.error());
+    is_complete &= endpoints && publish_timeline(cluster, tenant, *timeline, *endpoints, pending);
+  }
   return is_complete;
 }
 

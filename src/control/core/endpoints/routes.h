@@ -1,6 +1,7 @@
 // Publishes routes, which describe endpoints and branches to the proxy. Each route is one file in run/routes. The files
 // are derived from the state and are not synced to disk, so helium_control rewrites all of them when it starts. A route
 // that cannot be written is removed, so that the proxy rejects its clients instead of using outdated rules.
+// The same happens if the endpoints cannot be read from control.db.
 //
 // The caller must hold the cluster lock.
 #pragma once

@@ -51,7 +51,7 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
   HELIUM_TRY(check_may_start(cluster, endpoint));
   const bool is_catalog_pending = awaits_catalog(cluster, endpoint);
   if (is_catalog_pending && !endpoint.is_primary()) {
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
+    HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {endpoint.tenant, endpoint.timeline}));
     const Endpoint* primary = primary_among(endpoints, endpoint.timeline);
     if (primary == nullptr)
       return fail(kNotAllowed, "a read replica cannot start until this branch has had a read-write endpoint",

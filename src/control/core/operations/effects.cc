@@ -91,9 +91,10 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
       force_stop_computes(cluster, {endpoint}, must_stay_stopped ? NodeMayWake::kNo : NodeMayWake::kYes);
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   // A primary that survives SIGKILL must commit nothing more. If it has a successor, that one's election was the fence.
-  if (!stopped && endpoint.is_primary() && agent && find_compute(cluster, endpoint) == agent &&
-      conflicting_primaries(cluster, endpoint).empty())
-    HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
+  if (!stopped && endpoint.is_primary() && agent && find_compute(cluster, endpoint) == agent) {
+    HELIUM_ASSIGN(const std::vector<RunningPrimary> successors, conflicting_primaries(cluster, endpoint));
+    if (successors.empty()) HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
+  }
   HELIUM_TRY(stopped);
   if (!find_compute(cluster, endpoint)) {
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
@@ -104,11 +105,12 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
 }
 
 // Returns the endpoints of a timeline or project, together with those that read the history timelines of its branch.
-std::vector<Endpoint> endpoints_with_history(const state::Cluster& cluster, const TenantTimelineId& id) {
-  std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+Result<std::vector<Endpoint>> endpoints_with_history(const state::Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   while (timeline && (timeline = state::predecessor_of(*cluster.config.find_tenant(id.tenant), *timeline))) {
-    for (Endpoint& each : endpoints_on(cluster, {id.tenant, timeline->id})) endpoints.push_back(std::move(each));
+    HELIUM_ASSIGN(std::vector<Endpoint> readers, endpoints_on(cluster, {id.tenant, timeline->id}));
+    for (Endpoint& each : readers) endpoints.push_back(std::move(each));
   }
   return endpoints;
 }
@@ -116,7 +118,7 @@ std::vector<Endpoint> endpoints_with_history(const state::Cluster& cluster, cons
 // Stops the point-in-time endpoints of a disabled primary's branch. Their clients were authenticated against that
 // primary's roles, so their sessions must end too.
 Status stop_point_in_time_endpoints(const state::Cluster& cluster, const Endpoint& disabled) {
-  std::vector<Endpoint> points = endpoints_with_history(cluster, {disabled.tenant, disabled.timeline});
+  HELIUM_ASSIGN(std::vector<Endpoint> points, endpoints_with_history(cluster, {disabled.tenant, disabled.timeline}));
   std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
   return force_stop_computes(cluster, points);
 }
@@ -132,7 +134,9 @@ Result<Lsn> reported_lsn(const state::Cluster& cluster, const Endpoint& endpoint
 // new password until then. The wait is bounded, because a standby may be paused or delayed on purpose.
 void wait_for_standbys(const state::Cluster& cluster, const Endpoint& primary) {
   constexpr Timeout kReplayTimeout = std::chrono::seconds(5), kReplayPoll{10};
-  std::vector<Endpoint> standbys = endpoints_on(cluster, {primary.tenant, primary.timeline});
+  // The change is already committed, so a failed read only skips the wait.
+  std::vector<Endpoint> standbys =
+      endpoints_on(cluster, {primary.tenant, primary.timeline}).value_or(std::vector<Endpoint>());
   std::erase_if(standbys, [&](const Endpoint& each) {
     return each.mode != EndpointMode::kStandby || !find_compute(cluster, each);
   });
@@ -232,7 +236,8 @@ Status purge(state::Cluster& cluster, const TenantTimelineId& id, bool is_comman
       deleted.error().code = ErrorCode::kInvalid;
     return deleted;
   }
-  Status removed = remove_endpoints(cluster, endpoints_on(cluster, id));
+  const Result<std::vector<Endpoint>> endpoints = endpoints_on(cluster, id);
+  Status removed = endpoints ? remove_endpoints(cluster, *endpoints) : fail(endpoints.error());
   if (removed && !id.timeline.is_valid() &&
       (cluster.config.store_encrypted || cluster.config.store_move.value_or(StoreMove()).is_target_encrypted))
     removed = cluster.state().put({backup::erasure_document(id.tenant)});
@@ -273,7 +278,7 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
     case StepKind::kClose:
     case StepKind::kSwap: return {};
     case StepKind::kStopEndpoints: {
-      std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+      HELIUM_ASSIGN(std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
       std::erase_if(endpoints,
                     [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_point_in_time; });
       const Status stopped = force_stop_computes(cluster, endpoints);
@@ -281,7 +286,8 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       return has_fenced ? Status() : stopped;
     }
     case StepKind::kRemoveEndpoints: {
-      const Status removed = remove_endpoints(cluster, endpoints_with_history(cluster, id));
+      const Result<std::vector<Endpoint>> endpoints = endpoints_with_history(cluster, id);
+      const Status removed = endpoints ? remove_endpoints(cluster, *endpoints) : fail(endpoints.error());
       HELIUM_TRY(fence_remaining_primaries(cluster, id));
       return removed;
     }
@@ -336,13 +342,15 @@ Step put_endpoint_step(const Endpoint& endpoint) {
   return {.kind = StepKind::kPutEndpoint, .endpoint = endpoint.name, .input = encode_endpoint(endpoint, {}, {}, {})};
 }
 
-void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
+Status save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
-  for (const Endpoint& endpoint : endpoints_on(cluster, id)) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, id));
+  for (const Endpoint& endpoint : endpoints) {
     if (!state::is_rehearsal_id(endpoint.branch_id) && !state::serves_source(endpoint))
       registrations.push_back(put_endpoint_step(endpoint).input);
   }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
+  return {};
 }
 
 Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation) {

@@ -24,7 +24,8 @@ Step put_endpoint_step(const Endpoint& endpoint);
 // Saves the endpoint.json contents of a timeline's endpoints, or of the whole project's if `id` has no timeline, with
 // the next commit to control.db. Deleting a branch or project removes its endpoints, and recover_endpoints() recreates
 // them from this copy under the same ids. Call it while submitting the deletion, so that both are in one commit.
-void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id);
+// Fails if control.db cannot be read.
+Status save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id);
 // Adds a step to `operation` for each saved endpoint that does not exist. Call it while submitting the recovery.
 Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation);
 

@@ -227,7 +227,8 @@ Status switch_to_target(state::Cluster& cluster, const ShardId& id, uint64_t tar
 
 Status notify_computes(state::Cluster& cluster, const TenantId& tenant, Timeout lock_timeout) {
   Status first_error;
-  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {tenant, {}}));
+  for (const Endpoint& endpoint : endpoints) {
     // Wait for a launch that has registered the previous addresses, so that its agent exists and is notified.
     const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, lock_timeout);
     // Read the addresses under the lock, so that they cannot replace those of a failover that has happened since.

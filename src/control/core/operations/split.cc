@@ -62,15 +62,16 @@ Status abort_split(state::Cluster& cluster, const TenantId& id, const std::strin
 }
 
 // Returns true if the safekeepers will soon slow commits because of the new shards. They do so only with sandboxes.
-bool is_near_lag_limit(const state::Cluster& cluster, const TenantId& id,
-                       std::span<const clients::ShardStatus> shards) {
+Result<bool> is_near_lag_limit(const state::Cluster& cluster, const TenantId& id,
+                               std::span<const clients::ShardStatus> shards) {
   const state::ClusterConfig& config = cluster.config;
   const uint64_t limit = config.isolation.enabled ? config.isolation.lag_limit_bytes / 4 * 3 : 0;
   const auto may_hold_wal = [&](const auto& each) {
     return each.missing_timelines > 0 || each.upload_lag_bytes > limit;
   };
   if (limit == 0 || std::ranges::none_of(shards, may_hold_wal)) return false;
-  for (const Endpoint& endpoint : running_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> running, running_endpoints(cluster));
+  for (const Endpoint& endpoint : running) {
     const state::TimelineConfig* timeline = config.find_timeline({id, endpoint.timeline});
     if (timeline == nullptr) continue;
     Lsn committed = timeline->start_lsn, uploaded = timeline->start_lsn;
@@ -153,10 +154,13 @@ Result<bool> perform_split_step(state::Cluster& cluster, const TenantId& id, con
     HELIUM_TRY(store_shard_map(cluster, id, map));
   } else if (map.phase == SplitPhase::kCopying && split.is_canceling) {
     HELIUM_TRY(send(kCancel));
-  } else if (map.phase == SplitPhase::kCopying && is_near_lag_limit(cluster, id, new_shards)) {
-    HELIUM_TRY(
-        abort_split(cluster, id, "the WAL that is kept for the new shards is near the setting sandbox-lag-limit"));
   } else if (map.phase == SplitPhase::kCopying) {
+    HELIUM_ASSIGN(const bool must_abort, is_near_lag_limit(cluster, id, new_shards));
+    if (must_abort) {
+      HELIUM_TRY(
+          abort_split(cluster, id, "the WAL that is kept for the new shards is near the setting sandbox-lag-limit"));
+      return true;
+    }
     HELIUM_TRY(attach_new_shards(cluster, id, split, map));
     // For a commit, shard 0 requests new reports, so it can succeed before `is_ready` is set.
     const auto is_copying = [](const auto& each) { return each.missing_timelines > 0 || each.unfiltered_bytes > 0; };

@@ -15,13 +15,14 @@
 namespace helium::control {
 
 // Returns true if the branch is listed as deleted and has an endpoint that was registered later. With an invalid
-// `timeline_id`, checks the project instead.
-inline bool was_used_after_deletion(const state::Cluster& cluster, const state::TenantConfig& tenant,
-                                    const TimelineId& timeline_id) {
+// `timeline_id`, checks the project instead. Fails if control.db cannot be read.
+inline Result<bool> was_used_after_deletion(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                            const TimelineId& timeline_id) {
   const state::TimelineConfig* timeline = tenant.find_timeline(timeline_id);
   const auto& deleted = timeline != nullptr ? timeline->branch.deleted : tenant.project.deleted;
   if (!deleted || (timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return false;
-  return std::ranges::any_of(endpoints_on(cluster, {tenant.id, timeline_id}), [&](const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster, {tenant.id, timeline_id}));
+  return std::ranges::any_of(endpoints, [&](const Endpoint& endpoint) {
     struct stat file{};
     const std::filesystem::path path = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
     // Ignore static endpoints (read-only at a fixed LSN). They stay on a timeline even after a restore has replaced it

@@ -128,7 +128,7 @@ class CopyRun {
     HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(step_.source_project_id));
     HELIUM_ASSIGN(const state::TimelineConfig branch, find_source(tenant));
     // The roles and databases of a new project exist only after its primary has started.
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster_, {tenant, branch.id});
+    HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, endpoints_on(cluster_, {tenant, branch.id}));
     const Endpoint* const primary = primary_among(endpoints, branch.id);
     if (primary && branch.awaits_catalog) (void)wake_endpoint(cluster_, primary->name);
     HELIUM_ASSIGN(library_settings_, load_library_settings(cluster_, {tenant, branch.id}));

@@ -66,7 +66,8 @@ Result<nlohmann::json> run_transfer(const state::Cluster& cluster, const clients
                                 .unblock_signals = true,
                                 .default_sigpipe = transfer.default_sigpipe};
   options.argv.insert(options.argv.begin(), program.string());
-  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, temporary_units(cluster, dir.id.tenant), options));
+  HELIUM_ASSIGN(const wire::ComputeUnits units, temporary_units(cluster, dir.id.tenant));
+  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, units, options));
 
   int status = -1;
   for (uint64_t polls = 1, offset = 0; ::waitpid(child, &status, WNOHANG) == 0; ++polls) {

@@ -171,7 +171,8 @@ Result<Connection> StateCompute::connect(const Login& login) const {
 }
 
 Status remove_abandoned_computes(state::Cluster& cluster) {
-  for (const state::Endpoint& endpoint : control::point_in_time_endpoints(cluster)) {
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::point_in_time_endpoints(cluster));
+  for (const state::Endpoint& endpoint : endpoints) {
     if (state::is_job_endpoint(endpoint) && !control::NamedLock::is_held(owner_lock_name(endpoint)))
       HELIUM_TRY(stop_and_destroy(cluster, endpoint));
   }

@@ -61,7 +61,8 @@ Result<const state::TimelineConfig*> find_listed_branch(state::Cluster& cluster,
 Result<PrimaryConnection> connect_to_branch(jobs::Job& job, const std::string& branch_id, const jobs::Login& login) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   HELIUM_ASSIGN(const state::TimelineConfig* branch, find_listed_branch(*cluster, job.tenant(), branch_id));
-  const std::vector<state::Endpoint> endpoints = control::endpoints_on(*cluster, {job.tenant(), branch->id});
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints,
+                control::endpoints_on(*cluster, {job.tenant(), branch->id}));
   const state::Endpoint* primary = state::primary_among(endpoints, branch->id);
   if (primary == nullptr) {
     return fail(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint", branch->branch_name),

@@ -169,7 +169,7 @@ Result<wire::SourceReport> exchange_with_follower(state::Cluster& cluster, Sourc
 }
 
 Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant) {
-  std::vector<state::Endpoint> followers = control::endpoints_on(cluster, {tenant, {}});
+  HELIUM_ASSIGN(std::vector<state::Endpoint> followers, control::endpoints_on(cluster, {tenant, {}}));
   std::erase_if(followers, [](const state::Endpoint& each) { return !state::serves_source(each); });
   // A clean stop would save a cache that is removed next, while a cutover holds up the writers.
   std::vector<state::Endpoint> targets = followers;
@@ -181,7 +181,8 @@ Status remove_source_endpoints(state::Cluster& cluster, const TenantId& tenant) 
 
 Status pause_source_endpoints(state::Cluster& cluster, const TenantId& tenant) {
   std::vector<state::Endpoint> followers, targets;
-  for (const state::Endpoint& each : control::endpoints_on(cluster, {tenant, {}}))
+  HELIUM_ASSIGN(const std::vector<state::Endpoint> endpoints, control::endpoints_on(cluster, {tenant, {}}));
+  for (const state::Endpoint& each : endpoints)
     if (state::serves_source(each)) (each.is_follower() ? followers : targets).push_back(each);
   if (!followers.empty()) HELIUM_TRY(control::remove_endpoints(cluster, followers));
   targets = control::running_among(cluster, std::move(targets));

@@ -140,8 +140,10 @@ void clean_up_upgrade(state::Cluster& cluster, const Operation& operation) {
   if (!cluster.refresh()) return;
   const TenantTimelineId id{operation.tenant, step.timeline};
   if (operation.steps.front().kind == StepKind::kClose) {
-    for (const Endpoint& endpoint :
-         endpoints_on(cluster, {id.tenant, operation.has_failed ? step.other : id.timeline})) {
+    const Result<std::vector<Endpoint>> endpoints =
+        endpoints_on(cluster, {id.tenant, operation.has_failed ? step.other : id.timeline});
+    if (!endpoints) log::warn("could not start the endpoints after an upgrade", {{"error", endpoints.error()}});
+    for (const Endpoint& endpoint : endpoints.value_or(std::vector<Endpoint>())) {
       if (!endpoint.autostart || endpoint.pg_port == 0) continue;
       if (const Status started = wake_endpoint(cluster, endpoint.name); !started)
         log::info("could not start an endpoint after an upgrade",
