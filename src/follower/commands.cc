@@ -35,18 +35,24 @@ Result<json> check_source(const wire::SourceOrder& order) {
   return json(order.options.mode == wire::SourceMode::kAuto && logical.system_id.empty() ? check : logical);
 }
 
+bool is_shut_down(const wire::SourceOptions& options, Parameters host) {
+  host["connect_timeout"] = "2";  // A machine without a server refuses at once.
+  const Result<SourceConnection> server = SourceConnection::open(options, host);
+  return !server && proves_shutdown(server.error().message);
+}
+
 // After a failover, each host can have a slot.
 Result<json> remove_from_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
   json result{{"error", ""}, {"accepts_writes", false}, {"error_while_running", ""}};
-  const auto record = [&](const Status& removed) {
+  const auto record = [&](const Parameters& host, const Status& removed) {
     if (removed) return;
     result["error"] = removed.error().message;
-    if (!proves_shutdown(removed.error().message)) result["error_while_running"] = removed.error().message;
+    if (!is_shut_down(order.options, host)) result["error_while_running"] = removed.error().message;
   };
   if (order.options.mode == wire::SourceMode::kLogical) {
     bool has_new_rows = false;
-    record(logical::remove_from_source(order, has_new_rows));
+    record({}, logical::remove_from_source(order, has_new_rows));
     result["accepts_writes"] = has_new_rows;
     return result;
   }
@@ -57,7 +63,7 @@ Result<json> remove_from_source(const wire::SourceOrder& order) {
     if (row[0] == "f" && row[1] == order.system_id) result["accepts_writes"] = true;
     return drop_physical_slot(server, order.slot);
   };
-  for (const Parameters& host : each_host(parameters)) record(remove_on(host));
+  for (const Parameters& host : each_host(parameters)) record(host, remove_on(host));
   return result;
 }
 
