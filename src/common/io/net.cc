@@ -260,12 +260,12 @@ void set_send_timeout(const Fd& socket, Timeout timeout) {
   setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &value, sizeof(value));
 }
 
-void enable_keepalive(const Fd& socket) {
+void enable_keepalive(const Fd& socket, Timeout timeout) {
   const int on = 1;
   const int idle_seconds = 5;
   const int interval_seconds = 2;
   const int probes = 3;
-  const unsigned unacknowledged_ms = 10000;
+  const auto unacknowledged_ms = static_cast<unsigned>(timeout.count());  // It overrides `probes`.
   ::setsockopt(socket.get(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
   ::setsockopt(socket.get(), IPPROTO_TCP, TCP_KEEPIDLE, &idle_seconds, sizeof(idle_seconds));
   ::setsockopt(socket.get(), IPPROTO_TCP, TCP_KEEPINTVL, &interval_seconds, sizeof(interval_seconds));

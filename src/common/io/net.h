@@ -64,9 +64,9 @@ bool is_readable(const Fd& socket);
 // Sets a timeout for all later receives, which fail with kTimeout when it expires.
 void set_recv_timeout(const Fd& socket, Timeout timeout);
 void set_send_timeout(const Fd& socket, Timeout timeout);
-// Enables TCP keepalive, so that the connection fails within about ten seconds if the peer disappears without closing
-// it.
-void enable_keepalive(const Fd& socket);
+// Enables TCP keepalive, so that the connection fails after about `timeout` if the peer disappears without closing
+// it. It also fails if the peer's receive buffer stays full for that long.
+void enable_keepalive(const Fd& socket, Timeout timeout = std::chrono::seconds(10));
 // Makes all calls that are blocked on the socket return. Any thread may call it. The descriptor stays open.
 void shutdown_socket(const Fd& socket);
 

@@ -412,6 +412,7 @@ void PgServer::accept_loop() {
     if (!accepted) continue;
     backoff.succeeded("WAL service");
     set_send_timeout(*accepted, kSendTimeout);
+    enable_keepalive(*accepted, kSendTimeout);
     if (connections_.size() >= kMaxConnections) {
       log::warn("connection refused: too many connections", {{"connections", connections_.size()}});
       continue;

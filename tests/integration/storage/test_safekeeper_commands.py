@@ -1,16 +1,20 @@
 """Tests `helium admin safekeeper list|status|dump|verify`, and the same information over HTTP and in metrics."""
 
 import json
+import os
 import re
 import shutil
+import socket
 import subprocess
 import urllib.request
 
 import pytest
 
 from harness.cluster import PG_BIN, http, parse_lsn, wait_until
+from harness.storage_clients import WalServiceClient
 
 SEGMENT_SIZE = 16 << 20
+TCP_REPAIR = 19  # Source: linux/tcp.h. A socket with this option closes without telling its peer.
 
 
 def wal_dir(cluster, number=1):
@@ -22,6 +26,23 @@ def load(cluster, rows=20000):
     endpoint.sql("CREATE TABLE IF NOT EXISTS t (x text)")
     endpoint.sql(f"INSERT INTO t SELECT md5(i::text) FROM generate_series(1, {rows}) i")
     return endpoint
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_the_connection_of_a_vanished_client_ends(cluster):
+    load(cluster, rows=1)
+    client = WalServiceClient(cluster, cluster.token())
+    ports = f"sport = {cluster.safekeeper_port} and dport = {client.socket.getsockname()[1]}"
+
+    def is_open():
+        return subprocess.check_output(["ss", "--tcp", "--no-header", ports])
+
+    assert is_open()
+    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # A retransmission would reveal the loss.
+    client.socket.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)
+    client.input.close()
+    client.socket.close()
+    wait_until(lambda: not is_open(), 60, "the safekeeper to close the connection", 1)
 
 
 def test_list_and_status(cluster):
