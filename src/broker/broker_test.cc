@@ -136,6 +136,19 @@ TEST(Broker, PublishersResendTheirLastValuesAfterARestart) {
   EXPECT_TRUE(before.wait_for(progress(1, 1, 11))) << "the old subscription did not come back";
 }
 
+TEST(Broker, AForgottenValueIsNotSentAfterAReconnect) {
+  Inbox inbox;
+  const uint16_t port = start_broker()->port();
+  BrokerClient safekeeper({"127.0.0.1", port}), pageserver({"127.0.0.1", port}, inbox.receiver());
+  pageserver.subscribe(whole_tenant());
+  safekeeper.publish(progress(1, 1, 10));
+  safekeeper.publish(progress(2, 1, 20));
+  safekeeper.forget(progress(1, 1, 10).id, 1);
+  const auto server = start_broker(port);
+  ASSERT_TRUE(inbox.wait_for(progress(2, 1, 20)));  // Values are sent in the order of their ids.
+  EXPECT_EQ(server->counts().entries, 1u);
+}
+
 TEST(Broker, ClientsStartedBeforeTheBrokerConnectLater) {
   Inbox inbox;
   auto placeholder = start_broker();

@@ -293,7 +293,8 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     }
     timeline = found->second.timeline;
     // Write the tombstone first. From then on the timeline counts as deleted, even after a crash (rule 8).
-    HELIUM_TRY(options_.environment.disk->replace_file(tombstone_path(id), as_bytes("deleted\n")));
+    // The file stays for ever, so it is empty and takes no disk block.
+    HELIUM_TRY(options_.environment.disk->replace_file(tombstone_path(id), as_bytes("")));
     timelines_.erase(found);
     activity_.remove(id);
     if (broker_) broker_->unsubscribe(id);
@@ -305,6 +306,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     timeline->wait_for_file_access();  // A recovery would report the missing files as damage.
   }
   remove_files(id);
+  schedule_publish(id);  // The publisher then drops the timeline's last value.
   log::info("timeline deleted", {{"timeline", to_string(id)}});
   return {};
 }
@@ -506,7 +508,9 @@ void Safekeeper::publish_loop() {
       due.merge(timelines_to_republish(++full_rounds));
     }
     for (const TenantTimelineId& id : due) {
-      if (const std::shared_ptr<Timeline> timeline = find(id); timeline && timeline->recovered())
+      if (const std::shared_ptr<Timeline> timeline = find(id); !timeline)
+        broker_->forget(id, options_.id);
+      else if (timeline->recovered())
         publish(id, *timeline);
     }
     lock.lock();

@@ -88,6 +88,7 @@ struct BrokerLink {
   std::set<TenantTimelineId> subscribed GUARDED_BY(mutex), unsent_subscriptions GUARDED_BY(mutex);
 
   void publish(const TimelineProgress& progress);
+  void forget(const Key& key);
   void set_subscribed(const TenantTimelineId& id, bool is_subscribed);
   void stop();
 
@@ -148,6 +149,12 @@ void BrokerLink::publish(const TimelineProgress& progress) {
     }
   }
   changed.notify_all();
+}
+
+void BrokerLink::forget(const Key& key) {
+  const MutexLock lock(mutex);
+  published.erase(key);
+  unsent.erase(key);
 }
 
 template <typename Request, typename Reply>
@@ -286,6 +293,11 @@ void BrokerClient::stop() {
 void BrokerClient::publish(const TimelineProgress& progress) {
   const MutexLock lock(impl_->mutex);
   for (const auto& [address, link] : impl_->links) link->publish(progress);
+}
+
+void BrokerClient::forget(const TenantTimelineId& id, uint64_t safekeeper_id) {
+  const MutexLock lock(impl_->mutex);
+  for (const auto& [address, link] : impl_->links) link->forget({id, safekeeper_id});
 }
 
 void BrokerClient::subscribe(const TenantTimelineId& id) {

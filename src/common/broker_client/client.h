@@ -60,6 +60,8 @@ class BrokerClient {
 
   // Queues `progress` for sending, replacing any unsent value for the same timeline and safekeeper.
   void publish(const TimelineProgress& progress);
+  // Drops the published value, so that it is not sent again after a reconnect. The brokers keep their copies.
+  void forget(const TenantTimelineId& id, uint64_t safekeeper_id);
 
   // Subscribes to a timeline, or to all of a tenant if `id` has no timeline. The callback first gets the last known
   // value of every safekeeper (and again after each reconnect), and then each update. Repeating a call has no effect.
