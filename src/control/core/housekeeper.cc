@@ -127,7 +127,10 @@ Status Housekeeper::tick() {
   const auto time = std::chrono::steady_clock::now();
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-  HELIUM_ASSIGN(const std::vector<Endpoint> running, running_endpoints(*cluster));
+  // One damaged assignment must not stop the expiries and the repair of routes.
+  Result<std::vector<Endpoint>> found = running_endpoints(*cluster);
+  log_job_failure(without_value(found));
+  const std::vector<Endpoint> running = std::move(found).value_or(std::vector<Endpoint>());
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * unit_meter().charged_units(endpoint)};
@@ -261,7 +264,7 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
   }
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(TenantId()));
-  if (routes_revision_ == 0) {
+  if (take_failed_route_reads() || routes_revision_ == 0) {
     routes_revision_ = cluster.state().loaded_revision();
     unchecked_routes_.clear();
     for (const state::TenantConfig& tenant : cluster.config.tenants) unchecked_routes_.push_back(tenant.id);

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
+#include <atomic>
 #include <fstream>
 
 #include "common/base/output.h"
@@ -145,11 +146,14 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
   return is_complete;
 }
 
+std::atomic<bool> has_failed_route_reads = false;
+
 // Removes the routes of a timeline, or of the whole tenant if `id` has no timeline, because their rules may be
 // outdated. It searches the route files, because reading the endpoints has failed with `cause`.
 void remove_routes_after_failed_read(const state::Cluster& cluster, const TenantTimelineId& id, const Error& cause) {
   print_progress("could not publish routes of tenant {}, so the proxy rejects their clients for now: {}",
                  to_string(id.tenant), cause.full_text());
+  has_failed_route_reads = true;
   std::error_code error;
   for (fs::directory_iterator entry(routes_dir(cluster), error), end; !error && entry != end; entry.increment(error)) {
     const auto route = wire::parse_route(read_text_file(entry->path()).value_or(""));
@@ -194,6 +198,8 @@ TimelineId timeline_routed_by(const state::Cluster& cluster, const state::Docume
 }
 
 }  // namespace
+
+bool take_failed_route_reads() { return has_failed_route_reads.exchange(false); }
 
 void remove_route(const state::Cluster& cluster, const std::string& id) {
   ::unlink((routes_dir(cluster) / (id + ".json")).c_str());

@@ -40,6 +40,9 @@ Status publish_routes_at_start(const state::Cluster& cluster);
 void save_routes_revision(const state::Cluster& cluster, state::Revision revision);
 // Updates all routes of one project. Returns false if one could not be written.
 bool publish_project_routes(const state::Cluster& cluster, const TenantId& id);
+// Returns true if this process has removed routes after a failed read since the last call. No document records that, so
+// the caller must publish all routes again. Needs no lock.
+bool take_failed_route_reads();
 // Listens on a socket in the routes directory to which the proxy sends requests. Needs no lock.
 Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name);
 

@@ -43,6 +43,7 @@ TEST_F(RoutesTest, ARouteIsRemovedWhileItsEndpointCannotBeRead) {
   ASSERT_TRUE(db.open(dir_ / "control.db", false) && db.run("ALTER TABLE labels RENAME TO hidden"));
   EXPECT_FALSE(publish_routes(cluster, id));
   EXPECT_FALSE(std::filesystem::exists(route));
+  EXPECT_TRUE(take_failed_route_reads());
 
   ASSERT_TRUE(db.run("ALTER TABLE hidden RENAME TO labels"));
   EXPECT_TRUE(publish_routes(cluster, id));
