@@ -44,16 +44,19 @@ bool is_shut_down(const wire::SourceOptions& options, Parameters host) {
 // After a failover, each host can have a slot.
 Result<json> remove_from_source(const wire::SourceOrder& order) {
   HELIUM_ASSIGN(const Parameters parameters, source_parameters(order.options));
-  json result{{"error", ""}, {"accepts_writes", false}, {"error_while_running", ""}};
+  json result{{"error", ""}, {"accepts_writes", false}, {"check_error", ""}};
   const auto record = [&](const Parameters& host, const Status& removed) {
     if (removed) return;
     result["error"] = removed.error().message;
-    if (!is_shut_down(order.options, host)) result["error_while_running"] = removed.error().message;
+    if (!is_shut_down(order.options, host)) result["check_error"] = removed.error().message;
   };
   if (order.options.mode == wire::SourceMode::kLogical) {
-    bool has_new_rows = false;
-    record({}, logical::remove_from_source(order, has_new_rows));
-    result["accepts_writes"] = has_new_rows;
+    std::optional<uint64_t> written_rows;
+    record({}, logical::remove_from_source(order, written_rows));
+    result["accepts_writes"] = written_rows && *written_rows > order.written_rows;
+    if (written_rows && *written_rows < order.written_rows)
+      result["check_error"] =
+          "its statistics cannot be compared after a forced cutover, a crash, a reset or a dropped table";
     return result;
   }
   const auto remove_on = [&](const Parameters& host) -> Status {

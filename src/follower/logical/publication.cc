@@ -106,17 +106,17 @@ Status drop_slot(Session& source, const std::string& slot) {
   return {};
 }
 
-Status remove_from_source(const wire::SourceOrder& order, bool& has_new_rows) {
+Status remove_from_source(const wire::SourceOrder& order, std::optional<uint64_t>& written_rows) {
   const std::string& slot = order.slot;
   HELIUM_ASSIGN(const SessionPointer source, open_source(order.options));
-  const Result<uint64_t> written_rows = count_written_rows(*source);
-  has_new_rows = written_rows && *written_rows > order.written_rows;
+  const Result<uint64_t> counted = count_written_rows(*source);
+  if (counted) written_rows = *counted;
   HELIUM_TRY(drop_slot(*source, slot));
   HELIUM_TRY(drop_slot(*source, slot + "_snapshot"));
   HELIUM_TRY(
       source->execute(kAllowWrites + fmt::format("DROP SCHEMA IF EXISTS {0} CASCADE; DROP PUBLICATION IF EXISTS {0}",
                                                  quote_identifier(slot))));
-  return written_rows ? Status() : fail(written_rows.error());
+  return counted ? Status() : fail(counted.error());
 }
 
 }  // namespace helium::follower::logical

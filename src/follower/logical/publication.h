@@ -26,8 +26,8 @@ Result<std::vector<std::string>> unpublish_tables_without_identity(Session& sour
 // Ends the session that uses the slot, and drops the slot if it exists.
 Status drop_slot(Session& source, const std::string& slot);
 
-// Drops the slot and all other objects. It can be repeated. It sets `has_new_rows` if rows were written after the
-// order's cutover, even if it then fails.
-Status remove_from_source(const wire::SourceOrder& order, bool& has_new_rows);
+// Drops the slot and all other objects. It can be repeated. It first sets `written_rows` to the result of
+// count_written_rows(), which is then valid even after an error.
+Status remove_from_source(const wire::SourceOrder& order, std::optional<uint64_t>& written_rows);
 
 }  // namespace helium::follower::logical

@@ -75,6 +75,19 @@ def test_late_writes_are_reported_although_the_publication_cannot_be_dropped(ser
     copy.main.wait_for(lambda status: "after the cutover" in status["error"], "the late write")
 
 
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_statistics_that_cannot_show_late_writes_are_reported(service, follow, is_forced):
+    service.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 10)")
+    copy = follow()
+    copy.catch_up()
+    service.sql("ALTER DATABASE shop SET default_transaction_read_only = on")
+    copy.main.command("cutover", *["--force"] * is_forced)
+    service.admin.sql("SELECT pg_stat_reset()")
+    copy.main.wait_for(lambda status: "statistics" in status["error"], "the finding")
+    service.server.stop()
+    copy.main.wait_for(lambda status: not status["error"], "the end of the finding")
+
+
 def test_a_locked_table_does_not_keep_others_published(service, follow):
     service.sql("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
     copy = follow()

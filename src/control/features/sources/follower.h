@@ -13,11 +13,11 @@ inline std::string follower_name(const TimelineId& timeline) { return "follower-
 Result<wire::SourceCheck> check_source(const state::Cluster& cluster, const wire::SourceOrder& order);
 
 struct Removal {
-  std::string error{};                // Empty if nothing of Helium is left on any host.
-  bool accepts_writes = false;        // One of the hosts runs as a primary.
-  std::string error_while_running{};  // Like `error`, but only for hosts that are not known to be shut down.
+  std::string error{};          // Empty if nothing of Helium is left on any host.
+  bool accepts_writes = false;  // One of the hosts runs as a primary.
+  std::string check_error{};    // Why `accepts_writes` is unknown for a host that may be running.
 };
-HELIUM_FIELDS(Removal, error, accepts_writes, error_while_running)
+HELIUM_FIELDS(Removal, error, accepts_writes, check_error)
 Result<Removal> remove_from_source(const state::Cluster& cluster, const Source& source);
 
 // Sends the order to the timeline's follower, which it creates and starts if necessary. It stores what the report says

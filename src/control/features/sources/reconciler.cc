@@ -90,7 +90,7 @@ struct SourceStep {
   Status watch_old_server() {
     if (!may_run_command(now - source.cut_over_at < 3600'000 ? 5 : 60)) return {};
     const Result<Removal> removal = remove_from_source(cluster, source);
-    const std::string error = removal ? removal->error_while_running : control::public_text(removal.error());
+    const std::string error = removal ? removal->check_error : control::public_text(removal.error());
     observe_source(source.tenant, [&](Observation& seen) { seen.old_server_error = error; });
     if (!removal) return fail(removal.error());
     return removal->accepts_writes && !source.has_run_after_cutover
