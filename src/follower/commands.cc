@@ -36,7 +36,7 @@ Result<json> check_source(const wire::SourceOrder& order) {
 }
 
 bool is_shut_down(const wire::SourceOptions& options, Parameters host) {
-  host["connect_timeout"] = "2";  // A machine without a server refuses at once.
+  host["connect_timeout"] = "3";  // A refusal takes at most a second, even in a sandbox.
   const Result<SourceConnection> server = SourceConnection::open(options, host);
   return !server && proves_shutdown(server.error().message);
 }

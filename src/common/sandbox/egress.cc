@@ -46,6 +46,24 @@ Result<Egress::Destination> parse_destination(std::string_view text) {
   return Egress::Destination{range, parts.port};
 }
 
+// Makes a connection that the server has refused fail after a second. Debian 12's pasta reports the refusal with a
+// reset that lacks the flag ACK, which a client must ignore (RFC 9293, section 3.10.7.3). These rules respond to the
+// client's next SYN with a valid reset. They cannot add the flag, because not every kernel lets nftables change it.
+std::string refusal_rules(const char* family, const char* address_type) {
+  return fmt::format(R"(
+set refused_{0} {{ type {1} . inet_service . inet_service; flags dynamic; timeout 2s; size 4096; }}
+chain record_refusal_{0} {{
+  type filter hook input priority 0;
+  iif != lo tcp flags == rst update @refused_{0} {{ {0} saddr . tcp sport . tcp dport }}
+}}
+chain repeat_refusal_{0} {{
+  type filter hook output priority 1;
+  tcp flags syn {0} daddr . tcp dport . tcp sport @refused_{0} reject with tcp reset
+}}
+)",
+                     family, address_type);
+}
+
 }  // namespace
 
 Result<Egress> parse_egress(std::string_view text) {
@@ -104,9 +122,10 @@ std::string egress_rules(const Egress& egress, const std::set<wire::IpAddress>& 
     allow("ip6 daddr 2000::/3");
   }
   return "add table inet helium\ndelete table inet helium\ntable inet helium {\n"
-         "chain deny {\nmeta l4proto tcp reject with tcp reset\nreject\n}\n"
+         // A denied connection must not look refused, because a follower takes that for a stopped server.
+         "chain deny {\nreject with icmpx type admin-prohibited\n}\n"
          "chain output {\ntype filter hook output priority 0; policy drop;\n" +
-         rules + "goto deny\n}\n}\n";
+         rules + "goto deny\n}\n" + refusal_rules("ip", "ipv4_addr") + refusal_rules("ip6", "ipv6_addr") + "}\n";
 }
 
 }  // namespace helium::sandbox

@@ -1,8 +1,10 @@
 #include "follower/physical/physical_follower.h"
 
+#include <atomic>
 #include <thread>
 #include <fmt/format.h>
 #include "common/base/log.h"
+#include "common/base/threads/for_each.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/pg/wal/wal_position.h"
 #include "common/redo/side_effects.h"
@@ -66,13 +68,23 @@ class PhysicalFollower {
     for (;; exchange_.note_progress()) std::this_thread::sleep_for(1s);
   }
 
-  // Each host must refuse connections, or be a standby.
-  bool has_no_primary() const {
-    return std::ranges::all_of(each_host(source_parameters(order_.options).value()), [&](const Parameters& host) {
-      Result<SourceConnection> server = SourceConnection::open(order_.options, host);
-      return server ? server->query("SELECT WHERE pg_is_in_recovery()").value_or(Rows()).size() == 1
-                    : proves_shutdown(server.error().message);
+  struct HostSurvey {
+    bool has_no_primary = false;  // Each host refuses connections, or is a standby.
+    bool has_no_server_to_follow = false;
+  };
+  // The hosts are tried at the same time, because a refusal can take a second in a sandbox.
+  HostSurvey survey_hosts() const {
+    const Parameters parameters = source_parameters(order_.options).value();
+    const std::vector<Parameters> hosts = each_host(parameters);
+    std::atomic<size_t> stopped = 0, standbys = 0;
+    (void)for_each_concurrently(hosts.size(), hosts.size(), [&](size_t i) {
+      Result<SourceConnection> server = SourceConnection::open(order_.options, hosts[i]);
+      if (!server && proves_shutdown(server.error().message)) ++stopped;
+      if (server && server->query("SELECT WHERE pg_is_in_recovery()").value_or(Rows()).size() == 1) ++standbys;
+      return Status();
     });
+    if (stopped + standbys < hosts.size()) return {};
+    return {true, standbys == 0 || parameters.at("target_session_attrs") == "primary"};
   }
 
   // A former primary keeps its slot, which would hold WAL up to the limit. Once advanced, it serves the next failover.
@@ -92,7 +104,8 @@ class PhysicalFollower {
 
   // A primary counts as shut down for as long as frequent attempts prove that it does not run.
   void report_failure(const std::string& error) {
-    const bool is_down = seen_down_at_ && has_no_primary();
+    survey_ = seen_down_at_ ? survey_hosts() : HostSurvey();
+    const bool is_down = survey_.has_no_primary;
     if (seen_down_at_ && Clock::now() - *seen_down_at_ > 3s) seen_down_at_.reset();
     if (seen_down_at_ && is_down) seen_down_at_ = Clock::now();
     exchange_.update([&](wire::SourceReport& report) {
@@ -105,6 +118,8 @@ class PhysicalFollower {
 
   Status follow_one_connection() {
     if (!order_.needs_copy || copy_) HELIUM_TRY(sink_.prepare());
+    // An attempt would only delay the next survey.
+    if (survey_.has_no_server_to_follow) return fail(ErrorCode::kUnavailable, "the source has shut down");
     HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order_.options, {{"replication", "true"}}));
     seen_down_at_.reset();
     exchange_.update([](wire::SourceReport& report) { report.is_shut_down = false; });
@@ -272,6 +287,7 @@ class PhysicalFollower {
   std::optional<Lsn> fork_lsn_;
   Lsn removed_before_;                             // The source may no longer have the WAL before this position.
   std::optional<Clock::time_point> seen_down_at_;  // Set from the source's shutdown checkpoint on.
+  HostSurvey survey_;                              // The result after the last failure.
   bool has_streamed_ = false, has_unreadable_pages_ = false;
 };
 

@@ -1,6 +1,7 @@
 """Sandboxes work on every node, and an egress policy decides where they can connect to."""
 
 import contextlib
+import errno
 import json
 import socket
 import subprocess
@@ -89,6 +90,11 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
             assert reachable(branch, targets) == expected, policy
             assert not attack(branch, "return works(lambda: socket.socket().setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo'))")
 
+    # The cutover of a source needs to tell a closed port from a denied one.
+    connect = "return [socket.socket(socket.AF_INET6 if ':' in each else socket.AF_INET).connect_ex((each, 81)) for each in addresses]"
+    addresses = [OUTSIDE[name] for name in ("public", "public IPv6", "private")]
+    assert attack(branch, connect, addresses=addresses) == [errno.ECONNREFUSED, errno.ECONNREFUSED, errno.EHOSTUNREACH]
+
     # A machine becomes unreachable for a running sandbox when it joins.
     other = cluster.add_host("b")
     with other.as_client():
@@ -163,6 +169,20 @@ def test_a_follower_runs_in_a_sandbox_and_reaches_only_allowed_addresses(cluster
     main.catch_up(source)
     assert main.child().sql("SELECT sum(n) FROM t") == 3
     assert "dropped its slot" in main.command("remove")
+
+
+@pytest.mark.long
+def test_a_sandboxed_follower_tells_a_stopped_server_from_a_denied_one(cluster, outside, servers):  # noqa: F811
+    source = servers.primary(listen_addresses="0.0.0.0")
+    stopped_hosts = [servers.unstarted(15) for _ in range(3)]
+    main = Followed.add(cluster.api, source.url(*stopped_hosts).replace("127.0.0.1", "public.example"))
+    main.catch_up(source)
+    source.stop()
+    main.wait_for(lambda status: status["is_shut_down"], "the shutdown")
+    cluster.api("POST", main.project + "/source/cutover", {})
+    assert main.status()["error"] == ""
+    cluster.helium("config", "set", "source-egress=10.0.0.0/8")
+    main.wait_for(lambda status: "could not check the old server" in status["error"], "the finding about the denied address")
 
 
 @pytest.mark.long
