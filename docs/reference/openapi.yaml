@@ -2396,7 +2396,9 @@ paths:
     get:
       tags: [Usage]
       summary: Get the usage of branches
-      description: The only metric is `compute_unit_seconds`.
+      description: >-
+        The only metric is `compute_unit_seconds`. In each timeframe, the 50 purged branches of a project that used the
+        most keep their ids. The other purged ones may be added up under the `branch_id` `purged-branches`.
       parameters:
         - name: from
           in: query

@@ -56,6 +56,9 @@ Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageBy
       const auto [begin, end] = period_containing(period, time);
       StoredUsage stored{end + kRetainedPeriods * (end - begin)};
       HELIUM_ASSIGN(stored.branches, load_usage(cluster, tenant, period, time));
+      // Fold before adding, because `added` may have a branch that is newer than `cluster.config`.
+      if (const state::TenantConfig* config = cluster.config.find_tenant(tenant))
+        fold_purged_branches(*config, stored.branches, &Usage::compute_seconds);
       for (const auto& [branch, usage] : branches) stored.branches[branch] += usage;
       documents.push_back({kUsageKind, usage_id(tenant, period, time), to_string(tenant), json_text(stored)});
     }

@@ -1,6 +1,14 @@
 // Records the running time of endpoints by project and branch, for each UTC hour, day and month, and checks the quotas.
 #pragma once
 
+#include <algorithm>
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
 #include "common/state/endpoint.h"
 #include "control/store/cluster.h"
 
@@ -17,11 +25,34 @@ struct Usage {
 using UsageByBranch = std::map<std::string, Usage>;
 Usage total_usage(const UsageByBranch& usage);
 
+// The entry with this id holds the sum of the purged branches that have no entry of their own. The id is stored.
+inline constexpr const char* kPurgedBranchesId = "purged-branches";
+inline constexpr size_t kPurgedBranchEntriesMax = 50;
+
+// Keeps the entries of the tenant's branches, and of the kPurgedBranchEntriesMax purged ones for which `size_of` is
+// largest. Moves the amounts of the others to kPurgedBranchesId, so the total does not change. Does no I/O.
+template <typename Amount, typename SizeOf = std::identity>
+void fold_purged_branches(const state::TenantConfig& tenant, std::map<std::string, Amount>& by_branch,
+                          SizeOf size_of = {}) {
+  if (by_branch.size() <= kPurgedBranchEntriesMax) return;
+  std::set<std::string_view> kept{kPurgedBranchesId};
+  for (const state::TimelineConfig& each : tenant.timelines) kept.insert(each.branch.id);
+  std::vector<decltype(by_branch.begin())> purged;
+  for (auto it = by_branch.begin(); it != by_branch.end(); ++it) {
+    if (!kept.contains(it->first)) purged.push_back(it);
+  }
+  std::ranges::sort(purged, std::greater(), [&](auto it) { return std::invoke(size_of, it->second); });
+  for (size_t i = kPurgedBranchEntriesMax; i < purged.size(); ++i) {
+    by_branch[kPurgedBranchesId] += purged[i]->second;
+    by_branch.erase(purged[i]);
+  }
+}
+
 enum class Period { kHour, kDay, kMonth };
 // Returns the start and the exclusive end of the UTC hour, day or month that contains `time`.
 std::pair<state::UnixMillis, state::UnixMillis> period_containing(Period period, state::UnixMillis time);
 
-// Returns the project's usage in the period that contains `time`, by branch id.
+// Returns the project's usage in the period that contains `time`, by branch id or kPurgedBranchesId.
 Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& tenant, Period period,
                                  state::UnixMillis time);
 // Adds to the stored usage. Only one thread of one process may call it.
