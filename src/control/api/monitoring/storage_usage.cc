@@ -13,7 +13,8 @@ namespace {
 
 constexpr const char* kStorageUsageKind = "storage_usage";
 
-// Adds the pageserver's report of the tenant's timelines. Returns true if `usage` has changed.
+}  // namespace
+
 bool add_storage_report(const state::TenantConfig& tenant, const nlohmann::json& report, StorageUsage& usage) {
   uint64_t stored_bytes = 0;
   std::map<std::string, uint64_t> counted;
@@ -27,13 +28,12 @@ bool add_storage_report(const state::TenantConfig& tenant, const nlohmann::json&
     if (written > 0) counted[id] = written;
     if (written > before) usage.written_bytes[timeline.branch.id] += written - before;
   }
+  control::fold_purged_branches(tenant, usage.written_bytes);
   const bool has_changed = stored_bytes != usage.stored_bytes || counted != usage.counted_bytes;
   usage.stored_bytes = stored_bytes;
   usage.counted_bytes = std::move(counted);
   return has_changed;
 }
-
-}  // namespace
 
 void StorageUsage::advance_to(state::UnixMillis now) {
   if (now <= time) return;

@@ -17,5 +17,15 @@ TEST(StorageUsage, ANewMonthKeepsOnlyTheSize) {
   EXPECT_TRUE(usage.written_bytes.empty());
 }
 
+TEST(StorageUsage, TheWalOfTheSmallerPurgedBranchesIsAddedUp) {
+  const state::TenantConfig tenant{.timelines = {state::TimelineConfig{.branch = {.id = "br-main"}}}};
+  StorageUsage usage{.written_bytes = {{"br-main", 1}}};
+  for (uint64_t i = 1; i <= 100; ++i) usage.written_bytes[std::to_string(i)] = i;
+  add_storage_report(tenant, nlohmann::json::object(), usage);
+  EXPECT_EQ(usage.written_bytes.size(), control::kPurgedBranchEntriesMax + 2);
+  EXPECT_EQ(usage.written_bytes["br-main"], 1u);
+  EXPECT_EQ(usage.written_bytes[control::kPurgedBranchesId], 50u * 51 / 2);
+}
+
 }  // namespace
 }  // namespace helium::api
