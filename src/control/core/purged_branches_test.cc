@@ -6,7 +6,9 @@
 #include <filesystem>
 #include <optional>
 
+#include "control/core/purged_branches.h"
 #include "control/core/usage.h"
+#include "control/store/endpoint_records.h"
 
 namespace helium::control {
 namespace {
@@ -48,6 +50,30 @@ TEST_F(PurgedBranches, OnlyTheLargestKeepTheirUsageEntriesAndTheTotalIsExact) {
     EXPECT_EQ(total_usage(usage).active_seconds, 103);
     EXPECT_EQ(total_usage(usage).compute_seconds, 5053);
   }
+}
+
+TEST_F(PurgedBranches, TheirDocumentsAreRemovedAndThoseOfOtherBranchesStay) {
+  const auto kinds = {"jwks", "jwks_keys", "data_api", "replaced_primaries", "id_reservation"};
+  std::vector<state::Document> documents{{"jwks", "all branches", to_string(tenant_), "{}"}};
+  for (const char* id : {"br-main", "br-purged"}) {
+    for (const char* kind : kinds)
+      documents.push_back({kind, id, to_string(tenant_), fmt::format(R"({{"branch_id":"{}"}})", id)});
+  }
+  ASSERT_TRUE(cluster_->state().put(documents));
+  for (const char* id : {"br-main", "br-purged"}) {
+    ASSERT_TRUE(cluster_->update([&](state::ClusterConfig& config) {
+      return stage_removal_of_branch_documents(*cluster_, config.tenants[0], id);
+    }));
+  }
+  for (const state::Document& each : documents)
+    EXPECT_EQ(cluster_->state().find(each.kind, each.id).has_value(), each.id != "br-purged")
+        << each.kind << " " << each.id;
+}
+
+TEST_F(PurgedBranches, AWakeFailureIsRemovedWithItsEndpoint) {
+  ASSERT_TRUE(cluster_->state().put({{kWakeFailureKind, "test", to_string(tenant_), "{}"}}));
+  ASSERT_TRUE(remove_endpoint_record(*cluster_, "test"));
+  EXPECT_FALSE(cluster_->state().find(kWakeFailureKind, "test"));
 }
 
 }  // namespace

@@ -109,8 +109,11 @@ Status stage_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
 }
 
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name) {
-  const std::vector<state::Document> removals{
-      {state::kEndpointKind, name}, {kSystemSettingsKind, name}, {kLaunchKind, name}, {kAssignmentKind, name}};
+  const std::vector<state::Document> removals{{state::kEndpointKind, name},
+                                              {kSystemSettingsKind, name},
+                                              {kLaunchKind, name},
+                                              {kAssignmentKind, name},
+                                              {kWakeFailureKind, name}};
   return cluster.state().put(removals);
 }
 

@@ -16,6 +16,7 @@ namespace helium::control {
 // One document for each endpoint that has been started. Each launch of the agent writes it again.
 inline constexpr const char* kLaunchKind = "launch";
 inline constexpr const char* kSystemSettingsKind = "system_settings";
+inline constexpr const char* kWakeFailureKind = "wake_failure";
 
 // Returns the point-in-time endpoints of all projects.
 // Fails if control.db cannot be read.
@@ -23,7 +24,7 @@ Result<std::vector<Endpoint>> point_in_time_endpoints(const state::Cluster& clus
 // Returns the names of the endpoints that have this TCP port.
 // Fails if control.db cannot be read.
 Result<std::vector<std::string>> endpoints_with_port(const state::Cluster& cluster, uint16_t port);
-// Removes the endpoint and its ALTER SYSTEM settings from control.db. Remove its directory first, because a directory
+// Removes the endpoint and all its other documents from control.db. Remove its directory first, because a directory
 // without a document would be imported again.
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name);
 

@@ -449,12 +449,16 @@ def test_quotas_expiry_and_purges(make_cluster_of):
     wait_until(lambda: api.send("PATCH", expiring.path, {"branch": {"expires_at": in_seconds(1)}})[0] == 200)
     wait_until(lambda: api.send("GET", expiring.path)[0] == 404, 60, "the expiry")
     assert len(main.timelines()) == 2
+    jwks = []
     for _ in range(2):
         deleted = main.child(False)
+        provider = {"jwks_url": "https://keys.invalid/", "provider_name": "ours", "branch_id": deleted.id}
+        jwks.append(api("POST", f"{main.project}/jwks", provider)["jwks"]["id"])
         api("DELETE", deleted.path)
     assert "4 branches, including deleted" in api.expect_error(422, "POST", f"{main.project}/branches")
     api("DELETE", deleted.path + "?hard_delete=true")
     wait_until(lambda: api.send("POST", f"{main.project}/branches")[0] == 201, 60, "the purge", 0.3)
+    assert [each["id"] for each in api("GET", f"{main.project}/jwks")["jwks"]] == jwks[:1]  # Its branch is recoverable.
     (added,) = (each["id"] for each in api("GET", f"{main.project}/branches")["branches"] if each["id"] != main.id)
     wait_until(lambda: api.send("DELETE", f"{main.project}/branches/{added}")[0] == 200)
 

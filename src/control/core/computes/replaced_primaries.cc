@@ -1,15 +1,11 @@
 #include "control/core/computes/replaced_primaries.h"
 
 #include <thread>
+#include "control/core/purged_branches.h"
 #include "control/store/documents.h"
 #include "common/wire/relay/relay.h"
 
 namespace helium::control {
-namespace {
-
-constexpr const char* kReplacedPrimariesKind = "replaced_primaries";
-
-}  // namespace
 
 Result<ReplacedPrimaries> load_replaced_primaries(const state::Cluster& cluster, const state::Endpoint& endpoint) {
   if (!endpoint.is_primary()) return ReplacedPrimaries();

@@ -1,12 +1,12 @@
 #include "control/core/endpoints/wake_failures.h"
 
 #include "control/store/documents.h"
+#include "control/store/endpoint_records.h"
 #include "common/base/threads/mutex.h"
 
 namespace helium::control {
 namespace {
 
-constexpr const char* kWakeFailureKind = "wake_failure";
 constexpr state::UnixMillis kWakeFailureLifetimeMs = 180'000;
 
 struct WakeFailure {

@@ -2,12 +2,14 @@
 
 #include <set>
 #include <thread>
+#include <utility>
 
 #include "common/base/log.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/step_outcome.h"
+#include "control/core/purged_branches.h"
 #include "control/core/quotas.h"
 #include "control/store/documents.h"
 
@@ -170,7 +172,14 @@ void Engine::store_step_results(state::Cluster& cluster) {
       cluster.will_change(next.tenant);
       const auto step = next.next_step;
       next = load_operation(cluster, next.id).value_or(next);
-      if (next.next_step == step && next.is_open()) apply_step_outcome(config, next, each->outcome, now);
+      if (next.next_step != step || !next.is_open()) continue;
+      const Step& ended = next.steps.at(step);
+      const state::TimelineConfig* timeline = std::as_const(config).find_timeline({next.tenant, ended.timeline});
+      const std::string purged_id = timeline != nullptr && ended.kind == StepKind::kPurge ? timeline->branch.id : "";
+      apply_step_outcome(config, next, each->outcome, now);
+      const state::TenantConfig* tenant = std::as_const(config).find_tenant(next.tenant);
+      if (tenant != nullptr && !purged_id.empty())
+        HELIUM_TRY(stage_removal_of_branch_documents(cluster, *tenant, purged_id));
     }
     for (const StepResult* each : batch) {
       if (config.find_tenant(each->operation.tenant)) stage_operation(cluster, each->operation);

@@ -1,6 +1,7 @@
 #include "control/features/merges/reserved_ids.h"
 
 #include "control/core/operations/named_lock.h"
+#include "control/core/purged_branches.h"
 #include "control/features/jobs/program.h"
 #include "control/features/merges/merge_program.h"
 #include "control/store/documents.h"
@@ -8,7 +9,6 @@
 namespace helium::merges {
 namespace {
 
-constexpr const char* kReservationKind = "id_reservation";
 constexpr Timeout kReservationTimeout = std::chrono::minutes(2);
 
 Result<json> reserve_in_databases(jobs::Job& job, const std::string& parent_id, const std::string& branch_id,
@@ -39,15 +39,15 @@ Result<json> reserve_in_databases(jobs::Job& job, const std::string& parent_id, 
 
 void stage_id_reservation(state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id,
                           const std::string& parent_id, int64_t count) {
-  cluster.stage(
-      {kReservationKind, branch_id, to_string(tenant), json_text({{"parent_id", parent_id}, {"count", count}})});
+  cluster.stage({control::kIdReservationKind, branch_id, to_string(tenant),
+                 json_text({{"parent_id", parent_id}, {"count", count}})});
 }
 
 Result<json> reserve_ids(control::Engine& engine, const state::Cluster& cluster, const TenantId& tenant,
                          const std::string& branch_id) {
   const control::NamedLock named_lock("reserve ids " + branch_id, kReservationTimeout);
   if (!named_lock) return fail(kObjectLocked, "another request is reserving the ids of this branch");
-  HELIUM_ASSIGN(const json wanted, control::load_document<json>(cluster, kReservationKind, branch_id));
+  HELIUM_ASSIGN(const json wanted, control::load_document<json>(cluster, control::kIdReservationKind, branch_id));
   if (wanted.is_null()) return json();
   HELIUM_ASSIGN(jobs::JobRecord job,
                 jobs::start_job(engine, {.tenant = tenant, .kind = "reserve"}, [=](jobs::Job& running) {
@@ -57,7 +57,7 @@ Result<json> reserve_ids(control::Engine& engine, const state::Cluster& cluster,
   HELIUM_ASSIGN(job, jobs::find_job(tenant, job.id, kReservationTimeout));
   jobs::cancel_job(tenant, job.id);
   jobs::delete_job(tenant, job.id);
-  HELIUM_TRY(cluster.state().put({{kReservationKind, branch_id}}));
+  HELIUM_TRY(cluster.state().put({{control::kIdReservationKind, branch_id}}));
   if (job.status == jobs::JobStatus::kFinished) return job.result;
   return fail(kNotAllowed, job.error.empty() ? "it took too long" : job.error);
 }
