@@ -166,6 +166,7 @@ class Tenant {
   // Deletes a timeline, including its layers and WAL in the object store. The call may be repeated. Returns kExists if
   // the timeline has branches or a connected primary.
   Status delete_timeline(const TimelineId& id);
+  bool has_deleted(const TimelineId& id) const { return stores_.is_deleted(id); }
   // Promotes a branch to a root (see TenantStore::promote()) while its computes keep running. Returns kUnavailable if
   // an ancestor has not reached the branch point.
   Status promote(const TimelineId& id);

@@ -14,8 +14,6 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr size_t kMaxSavedBrokerUpdates = 100'000;
-
 // Returns the elements of a set or map by ShardId that belong to the tenant.
 auto shards_among(const auto& shards, const TenantId& tenant) {
   return std::ranges::subrange(shards.lower_bound(tenant), shards.lower_bound({tenant, UINT32_MAX, 0}));
@@ -400,13 +398,14 @@ void Tenants::hint_source(const ShardId& shard, const TimelineId& id, const Host
 void Tenants::on_progress(const broker::TimelineProgress& progress) {
   const auto address = parse_host_port(progress.wal_address);
   if (!address) return;
+  std::vector<TenantTimelineId> to_review;
   std::vector<ShardId> shards;
   {
     const MutexLock lock(mutex_);
-    const auto key = std::make_pair(progress.id, progress.safekeeper_id);
-    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key)) {
-      broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
-    } else {  // Loading a shard cannot replay this update.
+    to_review = broker_updates_.take_timelines_to_review();
+    if (!broker_updates_.save(progress.id, progress.safekeeper_id,
+                              {*address, progress.commit_lsn, progress.remote_consistent_lsn})) {
+      // Loading a shard cannot replay this update.
       for (const ShardId& id : shards_among(unloaded_, progress.id.tenant)) shards.push_back(id);
     }
     for (const auto& [id, tenant] : shards_among(tenants_, progress.id.tenant)) shards.push_back(id);
@@ -414,14 +413,28 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   for (const ShardId& shard : shards)
     if (const auto entry = find_entry(shard, progress.id.timeline); entry && entry->receiver)
       entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
+  for (const TenantTimelineId& id : to_review) forget_broker_updates_if_unneeded(id);
+}
+
+void Tenants::forget_broker_updates_if_unneeded(const TenantTimelineId& id) {
+  std::vector<std::shared_ptr<Tenant>> shards;
+  {
+    const MutexLock lock(mutex_);
+    if (!shards_among(unloaded_, id.tenant).empty() || !shards_among(being_added_, id.tenant).empty()) return;
+    for (const auto& [shard_id, shard] : shards_among(tenants_, id.tenant)) shards.push_back(shard);
+    // If the tenant returns, its new subscription gets the updates again.
+    if (shards.empty()) return broker_updates_.forget(id);
+  }
+  for (const std::shared_ptr<Tenant>& shard : shards)
+    if (!shard->has_deleted(id.timeline)) return;
+  const MutexLock lock(mutex_);
+  broker_updates_.forget(id);
 }
 
 void Tenants::replay_broker_updates(const TimelineEntry& entry) const {
   const MutexLock lock(mutex_);
-  for (auto update = broker_updates_.lower_bound({entry.id, 0});
-       update != broker_updates_.end() && update->first.first == entry.id; ++update)
-    entry.receiver->on_progress(update->second.safekeeper, update->second.commit_lsn,
-                                update->second.remote_consistent_lsn);
+  for (const auto& [safekeeper_id, update] : broker_updates_.of(entry.id))
+    entry.receiver->on_progress(update.safekeeper, update.commit_lsn, update.remote_consistent_lsn);
 }
 
 }  // namespace helium::pageserver

@@ -20,6 +20,7 @@
 #include "common/base/threads/thread_pool.h"
 #include "common/broker_client/client.h"
 #include "pageserver/tenant/tenant.h"
+#include "pageserver/wal/broker_updates.h"
 
 namespace helium::pageserver {
 
@@ -115,6 +116,7 @@ class Tenants {
   void load_and_attach(const ShardId& id) const;
 
   void on_progress(const broker::TimelineProgress& progress);
+  void forget_broker_updates_if_unneeded(const TenantTimelineId& id);
   void replay_broker_updates(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
@@ -131,12 +133,7 @@ class Tenants {
   mutable std::map<ShardId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
   mutable std::set<ShardId> being_added_ GUARDED_BY(mutex_);
   mutable std::set<ShardId> unloaded_ GUARDED_BY(mutex_), used_ GUARDED_BY(mutex_);
-  struct BrokerUpdate {
-    HostPort safekeeper;
-    Lsn commit_lsn, remote_consistent_lsn;
-  };
-  // The latest broker update by timeline and safekeeper id, saved for timelines that are added later.
-  std::map<std::pair<TenantTimelineId, uint64_t>, BrokerUpdate> broker_updates_ GUARDED_BY(mutex_);
+  BrokerUpdates broker_updates_ GUARDED_BY(mutex_);
 
   std::unique_ptr<broker::BrokerClient> broker_;
   std::unique_ptr<Maintenance> maintenance_;
