@@ -2,6 +2,7 @@
 
 #include <charconv>
 #include <fmt/format.h>
+#include <utility>
 #include "common/io/entry_names.h"
 #include "common/process/process_stat.h"
 

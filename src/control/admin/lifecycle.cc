@@ -12,6 +12,7 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
+#include "control/core/branch_parents.h"
 #include "control/core/branch_rules.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/core/computes/node_calls.h"

@@ -1,5 +1,6 @@
 #include "control/findings/collect.h"
 
+#include <fmt/format.h>
 #include <future>
 #include "control/clients/health_check.h"
 #include "control/findings/key_findings.h"

@@ -3,6 +3,7 @@
 #include "control/findings/finding.h"
 
 #include <gtest/gtest.h>
+#include <fmt/format.h>
 #include <gmock/gmock.h>
 #include "common/base/testing/source_dir.h"
 #include "common/io/durable_file.h"

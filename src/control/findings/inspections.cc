@@ -1,5 +1,7 @@
 #include "control/findings/inspections.h"
 
+#include <fmt/format.h>
+
 #include "common/base/text/json.h"
 #include "common/process/ports.h"
 #include "control/clients/history_check.h"

@@ -59,7 +59,9 @@ TEST(NetChanges, HaveTheEffectOfTheSingleChanges) {
     }
     const std::vector<NetChange> rows = combine_changes(changes, {0});
     for (const NetChange& row : rows)
-      if (row.before) ASSERT_EQ(result.erase(row.before->at(0).text), 1u) << seed;
+      if (row.before) {
+        ASSERT_EQ(result.erase(row.before->at(0).text), 1u) << seed;
+      }
     for (const NetChange& row : rows)
       if (!row.is_deleted)
         result[row.after[0]->text] +=

@@ -1,5 +1,6 @@
 #include "compute/agent/adoption/object_owners.h"
 
+#include <algorithm>
 #include <fmt/format.h>
 #include "common/wire/source/adopted_roles.h"
 

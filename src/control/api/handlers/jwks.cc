@@ -1,8 +1,10 @@
 // Handlers for the JWKS that a project trusts. The proxy accepts tokens that are signed with their keys.
 #include "control/api/handlers/jwks.h"
 
+#include <fmt/format.h>
 #include <regex>
 
+#include "common/base/text/json.h"
 #include "common/base/text/json.h"
 #include "control/api/access/authorize.h"
 #include "control/api/access/derived_access.h"
@@ -10,6 +12,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/tokens/token_records.h"
+#include "control/store/documents.h"
 
 namespace helium::api {
 namespace {

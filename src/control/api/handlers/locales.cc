@@ -1,6 +1,7 @@
 #include "control/api/handlers/locales.h"
 
 #include <cctype>
+#include <fmt/format.h>
 
 #include "common/io/privileges.h"
 #include "common/process/process.h"

@@ -1,9 +1,11 @@
 // Handlers for the PostgreSQL logs of a branch's endpoints. The log files are read again for each request.
+#include <fmt/format.h>
 #include <memory>
 #include <semaphore>
 
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
+#include "common/base/text/json.h"
 #include "common/state/endpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"

@@ -5,6 +5,7 @@
 #include "common/state/endpoint.h"
 #include "control/core/operations/operation.h"
 #include "control/features/copies/masking_rules.h"
+#include "control/store/cluster.h"
 
 namespace helium::control {
 

@@ -1,6 +1,7 @@
 #include "control/features/copies/copy_rules.h"
 
 #include "common/state/error_codes.h"
+#include "control/core/branch_parents.h"
 #include "control/core/branch_rules.h"
 #include "control/store/documents.h"
 

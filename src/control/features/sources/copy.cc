@@ -1,5 +1,6 @@
 #include "control/features/sources/copy.h"
 
+#include <fmt/format.h>
 #include <thread>
 #include "common/base/log.h"
 #include "common/base/quantity.h"

@@ -1,5 +1,6 @@
 #include "control/features/verification/amcheck.h"
 
+#include <fmt/format.h>
 #include <sstream>
 #include "control/core/catalog/client_program.h"
 #include "control/core/computes/endpoint_sockets.h"

@@ -1,5 +1,7 @@
 // Goal: scrubs and drills run when they should, reach every branch, and cannot reach the live cluster or change its
 // store. Method: call the rules with a small configuration and chosen times.
+#include <fmt/format.h>
+
 #include "control/features/backup/verification.h"
 #include <gtest/gtest.h>
 #include "common/object_store/memory_store.h"
