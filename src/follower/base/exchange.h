@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <functional>
 #include <optional>
 #include <vector>
@@ -18,6 +19,7 @@ class Exchange {
   wire::SourceReport put_order(wire::SourceOrder order) {
     const MutexLock lock(mutex_);
     order_ = std::move(order);
+    report_.is_shut_down = std::chrono::steady_clock::now() < shut_down_until_;
     return report_;
   }
 
@@ -33,6 +35,12 @@ class Exchange {
     change(report_);
   }
 
+  // Reports the source as shut down until `time`, so that the report expires while the follower is busy.
+  void set_shut_down_until(std::chrono::steady_clock::time_point time) {
+    const MutexLock lock(mutex_);
+    shut_down_until_ = time;
+  }
+
   // The thread that follows calls this at least every two minutes, also while it waits or copies. Otherwise the process
   // counts as hung.
   void note_progress() { ++progress_; }
@@ -42,6 +50,7 @@ class Exchange {
   mutable Mutex mutex_;
   std::optional<wire::SourceOrder> order_ GUARDED_BY(mutex_);
   wire::SourceReport report_ GUARDED_BY(mutex_);
+  std::chrono::steady_clock::time_point shut_down_until_ GUARDED_BY(mutex_);
   std::atomic<uint64_t> progress_{0};
 };
 

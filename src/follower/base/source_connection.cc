@@ -1,5 +1,6 @@
 #include "follower/base/source_connection.h"
 
+#include <netdb.h>
 #include <poll.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -93,6 +94,25 @@ std::vector<Parameters> each_host(const Parameters& parameters) {
     hosts.push_back(
         {{"host", host}, {"port", ports[std::min(hosts.size(), ports.size() - 1)]}, {"target_session_attrs", "any"}});
   return hosts;
+}
+
+std::vector<Parameters> each_address(const Parameters& parameters) {
+  std::vector<Parameters> addresses;
+  for (const Parameters& host : each_host(parameters)) {
+    const addrinfo hints{.ai_socktype = SOCK_STREAM};
+    addrinfo* found = nullptr;
+    if (::getaddrinfo(host.at("host").c_str(), nullptr, &hints, &found) != 0) {
+      addresses.push_back(host);
+      continue;
+    }
+    for (const addrinfo* each = found; each != nullptr; each = each->ai_next) {
+      char text[NI_MAXHOST] = "";
+      ::getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof(text), nullptr, 0, NI_NUMERICHOST);
+      addresses.emplace_back(host)["hostaddr"] = text;
+    }
+    ::freeaddrinfo(found);
+  }
+  return addresses;
 }
 
 bool proves_shutdown(std::string_view error) {

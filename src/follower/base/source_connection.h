@@ -25,6 +25,8 @@ Result<Parameters> source_parameters(const wire::SourceOptions& options);
 
 // Returns the parameters that select each single host of a URL with several.
 std::vector<Parameters> each_host(const Parameters& parameters);
+// Like each_host(), but for each address of each host. It blocks for DNS. A name that has no address is returned once.
+std::vector<Parameters> each_address(const Parameters& parameters);
 
 // Returns true if an error of open() shows that no server runs at any address that libpq has tried.
 bool proves_shutdown(std::string_view error);

@@ -21,6 +21,8 @@ namespace {
 using namespace std::chrono_literals;
 using wire::FollowerState;
 
+constexpr auto kProofLifetime = 3s;
+constexpr size_t kProbeThreadsMax = 16;
 constexpr const char* kNewCopyHint = "If that is intended, run 'helium source resume --copy'.";
 
 class PhysicalFollower {
@@ -63,28 +65,33 @@ class PhysicalFollower {
       report.state = state;
       report.error = error;
       report.fork_lsn = fork_lsn_.value_or(Lsn());
-      report.is_shut_down = false;
     });
+    exchange_.set_shut_down_until({});
     for (;; exchange_.note_progress()) std::this_thread::sleep_for(1s);
   }
 
-  struct HostSurvey {
-    bool has_no_primary = false;  // Each host refuses connections, or is a standby.
-    bool has_no_server_to_follow = false;
-  };
-  // The hosts are tried at the same time, because a refusal can take a second in a sandbox.
-  HostSurvey survey_hosts() const {
+  // After its shutdown checkpoint, the source counts as shut down for as long as frequent attempts prove that each
+  // address refuses connections or has a standby. They run at the same time, because a refusal can take a second in a
+  // sandbox. Resets seen_down_at_ if there is a server to follow, or if the last proof is too old.
+  void renew_proof_of_shutdown() {
     const Parameters parameters = source_parameters(order_.options).value();
-    const std::vector<Parameters> hosts = each_host(parameters);
-    std::atomic<size_t> stopped = 0, standbys = 0;
-    (void)for_each_concurrently(hosts.size(), hosts.size(), [&](size_t i) {
-      Result<SourceConnection> server = SourceConnection::open(order_.options, hosts[i]);
-      if (!server && proves_shutdown(server.error().message)) ++stopped;
-      if (server && server->query("SELECT WHERE pg_is_in_recovery()").value_or(Rows()).size() == 1) ++standbys;
+    const std::string& wanted = parameters.at("target_session_attrs");
+    const std::vector<Parameters> addresses = each_address(parameters);
+    std::atomic<bool> is_proved = true, has_server = false;
+    (void)for_each_concurrently(addresses.size(), kProbeThreadsMax, [&](size_t i) {
+      Result<SourceConnection> server = SourceConnection::open(order_.options, addresses[i]);
+      if (!server && proves_shutdown(server.error().message)) return Status();
+      const Result<Rows> standby = server ? server->query("SELECT WHERE pg_is_in_recovery()") : fail(server.error());
+      if (standby && !standby->empty() && (wanted == "primary" || wanted == "read-write")) return Status();
+      if (standby) has_server = true;
+      is_proved = false;
+      exchange_.set_shut_down_until({});
       return Status();
     });
-    if (stopped + standbys < hosts.size()) return {};
-    return {true, standbys == 0 || parameters.at("target_session_attrs") == "primary"};
+    if (has_server || Clock::now() - *seen_down_at_ > kProofLifetime) return seen_down_at_.reset();
+    if (!is_proved) return;
+    seen_down_at_ = Clock::now();
+    exchange_.set_shut_down_until(*seen_down_at_ + kProofLifetime);
   }
 
   // A former primary keeps its slot, which would hold WAL up to the limit. Once advanced, it serves the next failover.
@@ -102,27 +109,19 @@ class PhysicalFollower {
     }
   }
 
-  // A primary counts as shut down for as long as frequent attempts prove that it does not run.
   void report_failure(const std::string& error) {
-    survey_ = seen_down_at_ ? survey_hosts() : HostSurvey();
-    const bool is_down = survey_.has_no_primary;
-    if (seen_down_at_ && Clock::now() - *seen_down_at_ > 3s) seen_down_at_.reset();
-    if (seen_down_at_ && is_down) seen_down_at_ = Clock::now();
     exchange_.update([&](wire::SourceReport& report) {
       if (report.error != error) log::info("cannot follow the source at the moment", {{"why", error}});
       report.state = FollowerState::kConnecting;
       report.error = error;
-      report.is_shut_down = is_down && seen_down_at_;
     });
   }
 
   Status follow_one_connection() {
+    if (seen_down_at_) renew_proof_of_shutdown();
     if (!order_.needs_copy || copy_) HELIUM_TRY(sink_.prepare());
-    // An attempt would only delay the next survey.
-    if (survey_.has_no_server_to_follow) return fail(ErrorCode::kUnavailable, "the source has shut down");
+    if (seen_down_at_) return fail(ErrorCode::kUnavailable, "the source has shut down");
     HELIUM_ASSIGN(SourceConnection server, SourceConnection::open(order_.options, {{"replication", "true"}}));
-    seen_down_at_.reset();
-    exchange_.update([](wire::SourceReport& report) { report.is_shut_down = false; });
     same_host_ = {{"host", PQhost(server.get())},
                   {"hostaddr", PQhostaddr(server.get())},
                   {"port", PQport(server.get())},
@@ -287,7 +286,6 @@ class PhysicalFollower {
   std::optional<Lsn> fork_lsn_;
   Lsn removed_before_;                             // The source may no longer have the WAL before this position.
   std::optional<Clock::time_point> seen_down_at_;  // Set from the source's shutdown checkpoint on.
-  HostSurvey survey_;                              // The result after the last failure.
   bool has_streamed_ = false, has_unreadable_pages_ = false;
 };
 
