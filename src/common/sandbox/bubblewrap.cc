@@ -76,7 +76,7 @@ Sandbox::Sandbox(uid_t uid) : uid_(uid) {
       {"--symlink", "fd/0", "/dev/stdin", "--symlink", "fd/1", "/dev/stdout", "--symlink", "fd/2", "/dev/stderr"});
   for (const char* path :
        {"/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives", "/etc/ssl/certs",
-        "/etc/pki/ca-trust", "/etc/pki/tls/certs", "/etc/ca-certificates/extracted"}) {
+        "/etc/pki/ca-trust", "/etc/pki/tls/certs", "/etc/ca-certificates/extracted", "/var/cache/postgresql/dicts"}) {
     std::error_code ignored;
     if (fs::is_symlink(path, ignored))
       add_options({"--symlink", fs::read_symlink(path, ignored), path});
