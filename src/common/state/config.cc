@@ -6,6 +6,7 @@
 #include <array>
 #include <atomic>
 
+#include "common/base/text/fields.h"
 #include "common/base/format_version.h"
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
@@ -316,7 +317,7 @@ std::string encode_config(const ClusterConfig& config) {
 Result<ClusterConfig> decode_config(std::string_view text) {
   try {
     const json in = parse_json(text);
-    const int format_version = in.at("format_version").get<int>();
+    const int format_version = get_field<int>(in, "format_version");
     if (format_version < kConfigFormatVersion)
       return old_format_error("the configuration", format_version, kConfigFormatVersion);
     if (format_version > kConfigFormatVersion) {
@@ -325,7 +326,7 @@ Result<ClusterConfig> decode_config(std::string_view text) {
                               kConfigFormatVersion),
                   "Update helium.");
     }
-    if (const uint32_t version = in.value("cluster_version", 0u); version > own_release().cluster_version)
+    if (const uint32_t version = get_field<uint32_t>(in, "cluster_version", 0); version > own_release().cluster_version)
       HELIUM_TRY(check_release_fits(own_release(), version, "this machine"));
     auto config = in.get<ClusterConfig>();
     if (config.nodes.empty()) return fail(ErrorCode::kCorrupt, "no node is configured");

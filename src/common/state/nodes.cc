@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "common/base/text/fields.h"
 #include "common/auth/base64.h"
 
 namespace helium::state {
@@ -81,7 +82,7 @@ void from_json(const nlohmann::json& in, NodeConfig& node) {
   node = {.id = in.at("id").get<NodeId>(),
           .name = in.at("name").get<std::string>(),
           .host = in.at("host").get<std::string>(),
-          .port = in.at("port").get<uint16_t>(),
+          .port = get_field<uint16_t>(in, "port"),
           .zone = in.at("zone").get<std::string>(),
           .roles = node_field(parse_node_roles(in.at("roles").get<std::string>())),
           .labels = in.at("labels").get<std::map<std::string, std::string>>(),
@@ -90,7 +91,7 @@ void from_json(const nlohmann::json& in, NodeConfig& node) {
   for (const nlohmann::json& key : in.at("keys"))
     node.keys.push_back(node_field(parse_node_key(key.get<std::string>())));
   node.is_excluded = in.value("excluded", false);
-  node.exclusions = in.value("exclusions", uint64_t{0});
+  node.exclusions = get_field<uint64_t>(in, "exclusions", 0);
 }
 
 }  // namespace helium::state

@@ -93,13 +93,13 @@ Result<Route> parse_route(std::string_view text) {
     in.at("allowed_ips").get_to(route.allowed_ips);
     in.at("disabled").get_to(route.disabled);
     in.at("gated").get_to(route.gated);
-    route.pg_version = in.value("pg_version", 0);
+    route.pg_version = get_field<int>(in, "pg_version", 0);
     route.pending_roles = in.value("pending_roles", route.pending_roles);
     route.pending_databases = in.value("pending_databases", route.pending_databases);
     route.past_for_all_roles = in.value("past_for_all_roles", false);
     route.tokens = in.value("tokens", TokenAccess());
     route.roles = in.value("roles", route.roles);
-    route.node = in.value("node", uint64_t{0});
+    route.node = get_field<uint64_t>(in, "node", 0);
     return route;
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kInvalid, fmt::format("could not parse route: {}", error.what()));

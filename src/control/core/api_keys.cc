@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "common/base/text/fields.h"
 #include "common/auth/random.h"
 #include "common/base/log.h"
 #include "common/base/sha256.h"
@@ -36,7 +37,7 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   in.at("project").get_to(key.project);
   in.at("created_at").get_to(key.created_at);
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
-  key.source_key = in.value("source_key", int64_t{0});
+  key.source_key = get_field<int64_t>(in, "source_key", 0);
   key.source_user = in.value("source_user", "");
   key.runs_server_commands = in.value("runs_server_commands", false);
   key.is_metrics_only = in.value("is_metrics_only", false);

@@ -32,7 +32,7 @@ std::string encode_changes(const RecordChanges& changes) {
 Result<RecordChanges> decode_changes(std::string_view text) {
   try {
     const nlohmann::json in = parse_json(text);
-    if (in.at("format_version").get<int>() > kChangesFormatVersion)
+    if (get_field<int>(in, "format_version") > kChangesFormatVersion)
       return fail(ErrorCode::kUnsupportedVersion, "the copy of the state is too new for this program",
                   "Update helium.");
     return in.get<RecordChanges>();

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "common/base/text/fields.h"
 #include "common/base/text/json.h"
 #include "common/base/text/json_depth.h"
 
@@ -184,7 +185,7 @@ Table read_table(const json& in) {
 
 Function read_function(const json& in) {
   Function function{.name = name_of(in, "name"),
-                    .required_count = in.at("required_count").get<uint64_t>(),
+                    .required_count = get_field<uint64_t>(in, "required_count"),
                     .is_variadic = flag_of(in, "is_variadic"),
                     .is_volatile = flag_of(in, "is_volatile"),
                     .returns_set = flag_of(in, "returns_set"),

@@ -10,7 +10,7 @@
 // - An empty std::optional is left out, and null is read as one.
 // - Unknown keys are ignored, because a later release may have added them.
 // - A missing key leaves the member's default. With HELIUM_REQUIRED_FIELDS it is an error, except for an optional.
-// - An integer must fit its member.
+// - An integer must fit its member, also in a list or a map.
 //
 // Reading throws FieldError. All functions are thread safe.
 
@@ -25,6 +25,7 @@
 #include <limits>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <ranges>
 #include <string>
 #include <vector>
 
@@ -113,6 +114,26 @@ struct Writer {
   }
 };
 
+// Throws FieldError unless each integer of a T fits. nlohmann::json would convert any number, with undefined behavior
+// if it is too large.
+template <typename T>
+void check_integers(const nlohmann::json& in) {
+  if constexpr (std::integral<T> && !Is<T, bool>) {
+    check_integer(in, std::numeric_limits<T>::min(), std::numeric_limits<T>::max());
+  } else if constexpr (std::is_enum_v<T>) {
+    if (in.is_number()) check_integer(in, 0, std::numeric_limits<std::underlying_type_t<T>>::max());
+  } else if constexpr (requires { typename T::first_type; }) {
+    check_integers<typename T::first_type>(in.at(0));
+    check_integers<typename T::second_type>(in.at(1));
+  } else if constexpr (std::ranges::range<T> && !Is<T, std::string> && !Is<T, nlohmann::json>) {
+    if (in.is_array()) {  // A map whose keys are not text is an array of pairs.
+      for (const nlohmann::json& each : in) check_integers<std::ranges::range_value_t<T>>(each);
+    } else if constexpr (requires { typename T::mapped_type; }) {
+      for (const nlohmann::json& each : in) check_integers<typename T::mapped_type>(each);
+    }
+  }
+}
+
 struct Reader {
   const nlohmann::json& object;
   bool are_required;
@@ -136,15 +157,20 @@ struct Reader {
     } else if constexpr (Is<T, Lsn>) {
       value = parse_lsn(in.get<std::string>()).value();
     } else {
-      if constexpr (std::integral<T> && !Is<T, bool>)
-        check_integer(in, std::numeric_limits<T>::min(), std::numeric_limits<T>::max());
-      if constexpr (std::is_enum_v<T>) {
-        if (in.is_number()) check_integer(in, 0, std::numeric_limits<std::underlying_type_t<T>>::max());
-      }
+      check_integers<T>(in);
       in.get_to(value);
     }
   }
 };
 
 }  // namespace field_codec
+
+// Reads one field by the same rules. A missing key is an error, unless there is a `fallback`.
+template <typename T>
+T get_field(const nlohmann::json& object, const char* key, std::optional<T> fallback = {}) {
+  T value = fallback.value_or(T());
+  field_codec::Reader{object, !fallback}(key, value);
+  return value;
+}
+
 }  // namespace helium

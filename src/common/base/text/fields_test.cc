@@ -34,6 +34,16 @@ TEST(Fields, AllKindsOfMembersAreReadAndWritten) {
   EXPECT_EQ(parse_json(R"({"later": 1})").get<SampleMessage>().count, 7);
 }
 
+TEST(Fields, IntegersInListsAndMapsMustFit) {
+  using Nested = std::map<std::string, std::map<uint8_t, std::vector<uint8_t>>>;
+  const auto read = [](const std::string& pair) {
+    return get_field<Nested>(parse_json(R"({"a": {"b": [)" + pair + "]}}"), "a");
+  };
+  EXPECT_EQ(read("[1, [255]]").at("b").at(1).at(0), 255);
+  for (const char* pair : {"[256, []]", "[1, [256]]", "[1, [-1]]", "[1, [1e65]]"})
+    EXPECT_THROW(read(pair), FieldError) << pair;
+}
+
 TEST(Fields, AnErrorNamesTheField) {
   const auto error_of = [](const std::string& text) -> std::string {
     try {
