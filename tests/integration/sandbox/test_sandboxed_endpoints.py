@@ -12,7 +12,7 @@ import psycopg
 import pytest
 
 from harness.cgroups import is_frozen
-from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, pid_alive, wait_until
+from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, ROOT, pid_alive, wait_until
 from harness.control_plane import Branch
 from harness.sandboxes import attack, check_later_isolation, cluster_of_superusers, isolation_options, run_inside
 
@@ -56,6 +56,13 @@ def test_an_owner_is_a_superuser_and_a_suspend_keeps_the_local_state(api, branch
     assert 1.9 * GB < attack(branch, "return os.statvfs('.').f_blocks * 4096") <= 2 * GB
     assert branch.sql("SELECT count(*) FROM u") == 50000
     assert api.cluster.helium("psql", branch.endpoint_id, "--", "-Atc", "SELECT 42") == "42\n"
+
+
+@pytest.mark.long
+def test_debians_dictionaries_work(branch):
+    subprocess.run([ROOT / "scripts" / "deps", "dictionary"], check=True)
+    branch.sql("CREATE TEXT SEARCH DICTIONARY d (template = ispell, dictfile = en_us, afffile = en_us)")
+    assert branch.sql("SELECT ts_lexize('d', 'branches')") == ["branch"]
 
 
 def test_a_disk_has_at_most_one_megabyte_in_flight(api, branch):
