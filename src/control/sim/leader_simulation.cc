@@ -6,6 +6,7 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/text/json.h"
+#include "common/state/json_documents.h"
 #include "common/io/pg_distribution.h"
 #include "common/io/pg_platform.h"
 #include "common/state/postgres_builds.h"

@@ -5,7 +5,7 @@
 #include <regex>
 
 #include "common/base/text/json.h"
-#include "common/base/text/json.h"
+#include "common/state/json_documents.h"
 #include "control/api/access/authorize.h"
 #include "control/api/access/derived_access.h"
 #include "control/api/views.h"

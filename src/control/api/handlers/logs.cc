@@ -5,7 +5,7 @@
 
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
-#include "common/base/text/json.h"
+#include "common/state/json_documents.h"
 #include "common/state/endpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/call.h"
