@@ -84,4 +84,5 @@ def test_the_unit_tests_pass_on_arm64(temp_dir, part):
     programs = {build / "tests" / f"{component_of(source)}_test" for source in ROOT.glob("src/**/*_test.cc") if part_of(source) == part}
     assert programs
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        assert "".join(pool.map(failures_of, programs)) == ""
+        if failures := "".join(pool.map(failures_of, programs)):
+            pytest.fail(failures, pytrace=False)  # An assertion would shorten the text.
