@@ -41,9 +41,9 @@ std::string_view without_prefix(std::string_view line) {
 }
 
 // Extracts from PostgreSQL's output why it did not start: the fatal messages, or else the messages about the
-// configuration.
+// configuration, or else the lines that have no level.
 std::string extract_errors(const std::string& output) {
-  std::string fatal, logged;
+  std::string fatal, logged, without_level;
   const auto add = [](std::string& text, std::string_view line) {
     text += fmt::format("{}{}", text.empty() ? "" : "; ", line);
   };
@@ -52,7 +52,11 @@ std::string extract_errors(const std::string& output) {
   for (std::string raw; std::getline(lines, raw);) {
     const std::string_view line = without_prefix(raw);
     const size_t colon = line.find(":  ");
-    if (line.empty() || colon == std::string_view::npos) continue;
+    if (line.empty()) continue;
+    if (colon == std::string_view::npos) {
+      add(without_level, line);
+      continue;
+    }
     const std::string_view level = line.substr(0, colon);
     std::string_view message = line.substr(colon + 3);
     message = message.substr(0, message.find(" in file \""));
@@ -68,6 +72,7 @@ std::string extract_errors(const std::string& output) {
   }
   if (!fatal.empty()) return fatal;
   if (!logged.empty()) return logged;
+  if (!without_level.empty()) return without_level;
   return output.empty() ? "PostgreSQL exited without a message" : output.substr(0, output.find('\n'));
 }
 
