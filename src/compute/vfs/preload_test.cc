@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mount.h>
+#include <sys/ptrace.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
@@ -1145,12 +1146,25 @@ TEST_F(Preload, APresentBlockCostsLittleMoreThanTheSystemCall) {
   }
   const std::string plain = open_in(p, "plain", "r");
   EXPECT_EQ(p("read " + ours + " 0"), "8192 97");
-  long best = LONG_MAX;
-  for (int i = 0; i < 5; ++i)
-    best = std::min(best, std::stol(p("speed " + ours + " 50000")) - std::stol(p("speed " + plain + " 50000")));
-  printf("a present block costs %ld ns more\n", best);
-  // Reading a cached block takes about 150 ns longer than reading a plain file. The limit allows for a busy machine.
-  EXPECT_LT(best, 300);
+  if (ptrace(PTRACE_SEIZE, p.pid(), nullptr, nullptr) != 0) GTEST_SKIP() << "ptrace is not permitted";
+  constexpr int kReads = 10;
+  // Returns how often `request` stops the program between the two signals that surround its reads.
+  const auto count_stops = [&](auto request, const std::string& fd) {
+    p.send(fmt::format("traced-reads {} {}", fd, kReads));
+    int stops = 0, status = 0;
+    waitpid(p.pid(), &status, 0);
+    while (ptrace(request, p.pid(), nullptr, nullptr) == 0 && waitpid(p.pid(), &status, 0) > 0 &&
+           WSTOPSIG(status) == SIGTRAP)
+      ++stops;
+    ptrace(PTRACE_CONT, p.pid(), nullptr, nullptr);
+    EXPECT_EQ(p.receive(), "0");
+    EXPECT_GT(stops, kReads);
+    return stops;
+  };
+  EXPECT_EQ(count_stops(PTRACE_SYSCALL, ours), count_stops(PTRACE_SYSCALL, plain));
+  const int instructions = (count_stops(PTRACE_SINGLESTEP, ours) - count_stops(PTRACE_SINGLESTEP, plain)) / kReads;
+  printf("a present block costs %d instructions more\n", instructions);
+  EXPECT_LT(instructions, 800);
 }
 
 }  // namespace

@@ -177,9 +177,9 @@ std::string list(const std::string& path) {
   return all;
 }
 
-double now(clockid_t clock = CLOCK_MONOTONIC) {
+double now() {
   timespec t;
-  clock_gettime(clock, &t);
+  clock_gettime(CLOCK_MONOTONIC, &t);
   return static_cast<double>(t.tv_sec) + static_cast<double>(t.tv_nsec) * 1e-9;
 }
 
@@ -523,13 +523,13 @@ std::string run(std::istringstream& in) {
     return std::to_string(verb == "churn" ? churn(path, first, number, static_cast<uint32_t>(last))
                                           : late(path, first, number, last));
   }
-  if (verb == "speed") {
+  if (verb == "traced-reads") {
     in >> fd >> count;
-    const double start = now(CLOCK_PROCESS_CPUTIME_ID);
+    raise(SIGUSR1);
     for (long i = 0; i < count; ++i)
       if (pread(static_cast<int>(fd), g_buffer, kBlock, 0) < 0) return "-1";
-    return std::to_string(
-        static_cast<long>((now(CLOCK_PROCESS_CPUTIME_ID) - start) * 1e9 / static_cast<double>(count)));
+    raise(SIGUSR1);
+    return "0";
   }
   if (verb == "forked") {
     fflush(stdout);
