@@ -35,11 +35,11 @@ template <typename Amount, typename SizeOf = std::identity>
 void fold_purged_branches(const state::TenantConfig& tenant, std::map<std::string, Amount>& by_branch,
                           SizeOf size_of = {}) {
   if (by_branch.size() <= kPurgedBranchEntriesMax) return;
-  std::set<std::string_view> kept{kPurgedBranchesId};
-  for (const state::TimelineConfig& each : tenant.timelines) kept.insert(each.branch.id);
+  std::set<std::string_view> retained{kPurgedBranchesId};
+  for (const state::TimelineConfig& each : tenant.timelines) retained.insert(each.branch.id);
   std::vector<decltype(by_branch.begin())> purged;
   for (auto it = by_branch.begin(); it != by_branch.end(); ++it) {
-    if (!kept.contains(it->first)) purged.push_back(it);
+    if (!retained.contains(it->first)) purged.push_back(it);
   }
   std::ranges::sort(purged, std::greater(), [&](auto it) { return std::invoke(size_of, it->second); });
   for (size_t i = kPurgedBranchEntriesMax; i < purged.size(); ++i) {

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "common/base/lsn.h"
-#include "common/wire/row_match.h"
+#include "common/wire/changes/row_match.h"
 #include "diff/base/job.h"
 #include "diff/base/logged_merges.h"
 #include "diff/base/quote.h"

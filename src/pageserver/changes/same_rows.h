@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "common/base/text/fields.h"
-#include "common/wire/row_match.h"
+#include "common/wire/changes/row_match.h"
 #include "pageserver/changes/tuple_history.h"
 
 namespace helium::pageserver {

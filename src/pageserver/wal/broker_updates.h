@@ -22,7 +22,7 @@ class BrokerUpdates {
 
   explicit BrokerUpdates(size_t timelines_max = 50'000) : timelines_max_(timelines_max) {}
 
-  // Returns false if there is no room for another timeline.
+  // Returns false if the limit allows no further timeline.
   bool save(const TenantTimelineId& id, uint64_t safekeeper_id, const Update& update);
   BySafekeeper of(const TenantTimelineId& id) const;
   void forget(const TenantTimelineId& id) { updates_.erase(id); }

@@ -7,7 +7,7 @@
 namespace helium::pageserver {
 namespace {
 
-TEST(BrokerUpdates, DeletedTimelinesMakeRoomAtAConstantCost) {
+TEST(BrokerUpdates, DeletedTimelinesAreForgottenAtAConstantCost) {
   BrokerUpdates updates(100);
   std::set<TenantTimelineId> existing;
   size_t reviewed = 0;
