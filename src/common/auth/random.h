@@ -4,6 +4,8 @@
 
 #include <sys/random.h>
 
+#include <cerrno>
+
 #include <string>
 
 #include "common/auth/base64.h"
@@ -14,7 +16,11 @@ namespace helium::auth {
 // Returns `count` random bytes. `count` must be at most 256.
 inline Bytes random_bytes(size_t count) {
   Bytes bytes(count);
-  CHECK(::getrandom(bytes.data(), count, 0) == static_cast<ssize_t>(count));
+  for (size_t filled = 0; filled < count;) {  // A signal can interrupt a request for more than 256 bytes.
+    const ssize_t added = ::getrandom(bytes.data() + filled, count - filled, 0);
+    CHECK(added > 0 || errno == EINTR);
+    if (added > 0) filled += static_cast<size_t>(added);
+  }
   return bytes;
 }
 
