@@ -181,6 +181,7 @@ def test_a_new_branch_copies_no_data(cluster):
     """The time to branch therefore does not depend on the size of the parent. bench/ measures that time."""
     cluster.endpoint().pgbench_init(10)
     child = cluster.branch("child")[0]
+    cluster.wait_for_ingest(cluster.timeline(child)["ancestor_lsn"])  # The child has no size until then.
     sizes = []
     for timeline in (cluster.main_id, child):
         cluster.checkpoint(timeline)
