@@ -13,7 +13,7 @@
 
 namespace helium::auth {
 
-// Returns `count` random bytes. `count` must be at most 256.
+// Returns `count` random bytes.
 inline Bytes random_bytes(size_t count) {
   Bytes bytes(count);
   for (size_t filled = 0; filled < count;) {  // A signal can interrupt a request for more than 256 bytes.
