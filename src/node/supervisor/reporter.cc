@@ -17,12 +17,17 @@ using namespace std::chrono_literals;
 // applied_digest_ starts empty, so the first response has orders. Applying them again repairs damaged files.
 Reporter::Reporter(state::ClusterDir cluster, std::function<node::NodeReport()> make_report)
     : make_report_(std::move(make_report)), cluster_(std::move(cluster)) {
-  task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { follow_control_nodes(); }};
+  task_ = {0ms, PeriodicTask::FirstRun::kImmediately, [this] {
+             apply_replies();
+             const bool has_config = cluster_.refresh().has_value();
+             describe_own_files();
+             if (has_config) follow_control_nodes();
+             MutexLock lock(mutex_);
+             changed_.wait_for(lock, 500ms, [&]() REQUIRES(mutex_) { return !replies_.empty(); });
+           }};
 }
 
 void Reporter::follow_control_nodes() {
-  const MutexLock cluster_lock(cluster_mutex_);
-  if (!cluster_.refresh()) return;
   const std::vector<HostPort> addresses = cluster_.config.control_addresses();
   const MutexLock lock(mutex_);
   control_nodes_ = {addresses.begin(), addresses.end()};
@@ -36,18 +41,15 @@ void Reporter::follow_control_nodes() {
 }
 
 void Reporter::report_repeatedly(const HostPort& control) {
-  bool was_reachable = true;
   MutexLock lock(mutex_);
   while (control_nodes_.contains(control)) {
     const uint64_t round = requested_round_;
     const auto next_report = std::chrono::steady_clock::now() + 1s;
     lock.unlock();
-    const Status reported = report_to(control);
-    if (std::exchange(was_reachable, reported.has_value()) && !reported)
-      log::info("could not report to a control node, retrying", {{"error", reported.error()}});
+    Result<node::ReportResponse> response = report_to(control);
     lock.lock();
-    errors_[control] = reported ? "" : reported.error().message;
-    finished_rounds_[control] = round;
+    std::erase_if(replies_, [&](const Reply& each) { return each.control == control; });
+    replies_.push_back({control, round, std::move(response)});
     changed_.notify_all();
     changed_.wait_until(lock, next_report, [&]() REQUIRES(mutex_) { return requested_round_ > round; });
   }
@@ -55,32 +57,54 @@ void Reporter::report_repeatedly(const HostPort& control) {
   errors_.erase(control);
 }
 
-Status Reporter::report_to(const HostPort& control) {
+Result<node::ReportResponse> Reporter::report_to(const HostPort& control) const {
   node::NodeReport report = make_report_();
   {
-    const MutexLock cluster_lock(cluster_mutex_);
-    report.node = cluster_.config.own_node;
-    const Status described = renewal_.describe(cluster_, report);
-    const std::string error = described ? "" : described.error().message;
-    if (std::exchange(renewal_error_, error) != error && !described)
-      log::warn("could not renew the node's key, retrying", {{"error", described.error()}});
-  }
-  {
     const MutexLock lock(mutex_);
-    report.orders_digest = applied_digest_;
+    report.node = own_files_.node;
+    report.orders_digest = own_files_.orders_digest;
+    report.key = own_files_.key;
+    report.next_key = own_files_.next_key;
   }
   HELIUM_ASSIGN(const std::string body,
                 node::post_periodic_request(control, "/v1/node/report", node::encode_message(report), 2s));
-  HELIUM_ASSIGN(const auto response, node::decode_message<node::ReportResponse>(body));
-  return apply(response);
+  return node::decode_message<node::ReportResponse>(body);
+}
+
+void Reporter::describe_own_files() {
+  node::NodeReport described;
+  described.node = cluster_.config.own_node;
+  described.orders_digest = applied_digest_;
+  const Status renewed = renewal_.describe(cluster_, described);
+  const std::string error = renewed ? "" : renewed.error().message;
+  if (std::exchange(renewal_error_, error) != error && !renewed)
+    log::warn("could not renew the node's key, retrying", {{"error", renewed.error()}});
+  const MutexLock lock(mutex_);
+  own_files_ = std::move(described);
+}
+
+void Reporter::apply_replies() {
+  MutexLock lock(mutex_);
+  for (const Reply& reply : std::exchange(replies_, {})) {
+    lock.unlock();
+    const Status applied = reply.response ? apply(*reply.response) : fail(reply.response.error());
+    lock.lock();
+    own_files_.orders_digest = applied_digest_;
+    if (!finished_rounds_.contains(reply.control)) continue;  // That node has left the configuration.
+    if (!applied && errors_[reply.control].empty())
+      log::info("could not report to a control node, retrying", {{"error", applied.error()}});
+    errors_[reply.control] = applied ? "" : applied.error().message;
+    finished_rounds_[reply.control] = reply.round;
+    changed_.notify_all();
+  }
 }
 
 Status Reporter::apply(const node::ReportResponse& response) {
-  const MutexLock cluster_lock(cluster_mutex_);
   HELIUM_TRY(node::set_removed(cluster_, response.is_removed));
   HELIUM_TRY(node::check_not_removed(cluster_));
   if (!response.accepted_key.empty()) HELIUM_TRY(renewal_.switch_to(cluster_, response.accepted_key));
-  if (response.orders.digest.empty()) return {};
+  // The reports that were sent while the orders were being saved have received the same ones again.
+  if (response.orders.digest.empty() || response.orders.digest == applied_digest_) return {};
   std::string applied = response.orders.digest;
   if (!cluster_.config.runs_role(state::NodeRole::kControl)) {
     HELIUM_TRY(node::apply_orders(cluster_, response.orders));
@@ -100,7 +124,6 @@ Status Reporter::apply(const node::ReportResponse& response) {
     }
     HELIUM_TRY(state::follow_keyring(cluster_, keys));
   }
-  const MutexLock lock(mutex_);
   applied_digest_ = applied;
   return {};
 }

@@ -3,6 +3,7 @@ nodes a, b and c, and each leaves it as it found it. The host d joins and leaves
 
 import base64
 import collections
+import concurrent.futures
 import contextlib
 import hashlib
 import hmac
@@ -248,6 +249,29 @@ def test_the_agent_restarts_a_killed_daemon_but_not_a_stopped_one(cluster):
     assert daemons_on(cluster, b)["safekeeper 4"]["status"] == "stopped"
     cluster.helium("safekeeper", "start", "4", on=b)
     cluster.wait_until_healthy()
+
+
+def test_a_node_keeps_reporting_while_it_saves_its_orders(cluster):
+    """Saving them takes about ten syncs, which is seconds on a busy disk. Here a named pipe in place of the old orders delays it."""
+    def report():
+        return cluster.nodes()["c"]["report"]
+
+    def open_when_read():
+        with contextlib.suppress(OSError):
+            return open(os.open(saved, os.O_WRONLY | os.O_NONBLOCK), "w")
+
+    saved = cluster.hosts["c"].disk / ".helium/orders.json"
+    saved.unlink()
+    os.mkfifo(saved)
+    with concurrent.futures.ThreadPoolExecutor() as pool:  # The command waits for the node.
+        command = pool.submit(cluster.helium, "config", "set", "keep-wal-mb", "776")
+        with wait_until(open_when_read, 60, "the node to receive new orders"):
+            first = report()
+            wait_until(lambda: report()["clock_ms"] > first["clock_ms"], 30, "a further report", 0.3)
+            assert report()["orders_digest"] == first["orders_digest"]
+        command.result()
+    wait_until(lambda: report()["orders_digest"] != first["orders_digest"], 60, "the node to confirm the orders", 0.3)
+    cluster.helium("config", "unset", "keep-wal-mb")
 
 
 @pytest.mark.long
