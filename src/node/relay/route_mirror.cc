@@ -1,6 +1,7 @@
 #include "node/relay/route_mirror.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,6 +11,7 @@
 #include <utility>
 
 #include "common/base/log.h"
+#include "common/base/threads/for_each.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
@@ -25,6 +27,9 @@ constexpr Timeout kFeedRetryDelay{200};
 constexpr Timeout kCatchUpTimeout{1000};
 // For more routes than this, one sync of the file system is faster than a sync of each file.
 constexpr size_t kRoutesSyncedSingly = 200;
+// The leader excludes a node that confirms no routes for five seconds, and 200 consecutive syncs can take longer.
+constexpr size_t kConcurrentRouteSyncs = 64;
+constexpr std::string_view kTemporaryPrefix = ".received";
 
 }  // namespace
 
@@ -105,16 +110,22 @@ Status RouteMirror::apply(const node::RoutesResponse& changes, bool is_own_feed,
   if (!is_own_feed && (::flock(dir.get(), LOCK_SH | LOCK_NB) != 0 || read_publisher() != publisher))
     return fail(ErrorCode::kUnavailable, "this node has become the leader");
   const bool syncs_singly = changes.routes.size() <= kRoutesSyncedSingly;
+  std::vector<const std::string*> ids;
   for (const auto& [id, text] : changes.routes) {
     if (!wire::is_file_name(id)) return fail(ErrorCode::kCorrupt, "the id of a route is malformed");
     if (listed_) listed_->insert(id);
+    ids.push_back(&id);
+  }
+  HELIUM_TRY(for_each_concurrently(ids.size(), syncs_singly ? kConcurrentRouteSyncs : 1, [&](size_t i) -> Status {
+    const std::string &id = *ids[i], &text = changes.routes.at(id);
     if (!is_own_feed && read(id).value_or("") != text) {
-      HELIUM_TRY(store(id, text, syncs_singly));
+      HELIUM_TRY(store(id, text, dir_ / fmt::format("{}{}", kTemporaryPrefix, i), syncs_singly));
     } else if (syncs_singly) {
       if (const Result<Fd> file = open_file(dir_ / (id + ".json"), O_RDONLY)) fdatasync_or_die(*file, "a route");
     }
     on_route_(id, wire::parse_route(text).value_or(wire::Route()).node);
-  }
+    return {};
+  }));
   const bool ends_list = listed_ && !changes.has_more;
   if (ends_list && !is_own_feed) remove_unlisted();
   if (changes.routes.empty() && !ends_list) return {};
@@ -124,8 +135,9 @@ Status RouteMirror::apply(const node::RoutesResponse& changes, bool is_own_feed,
   return {};
 }
 
-Status RouteMirror::store(const std::string& id, const std::string& text, bool should_sync) {
-  const std::filesystem::path file = dir_ / (id + ".json"), temporary = dir_ / ".received";
+Status RouteMirror::store(const std::string& id, const std::string& text, const std::filesystem::path& temporary,
+                          bool should_sync) const {
+  const std::filesystem::path file = dir_ / (id + ".json");
   if (text.empty())
     return ::unlink(file.c_str()) == 0 || errno == ENOENT ? Status() : fail_errno("remove a route", errno);
   HELIUM_ASSIGN(const Fd out, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY, 0600));
@@ -138,6 +150,7 @@ Status RouteMirror::store(const std::string& id, const std::string& text, bool s
 void RouteMirror::remove_unlisted() {
   std::error_code error;
   for (std::filesystem::directory_iterator entry(dir_, error), end; !error && entry != end; entry.increment(error)) {
+    if (entry->path().filename().native().starts_with(kTemporaryPrefix)) ::unlink(entry->path().c_str());
     if (entry->path().extension() != ".json" || listed_->contains(entry->path().stem())) continue;
     ::unlink(entry->path().c_str());
     on_route_(entry->path().stem(), 0);

@@ -21,7 +21,7 @@ namespace helium::relay {
 class RouteMirror {
  public:
   // It is called with the node of each changed route, or 0 for a removed one, before the change is confirmed to the
-  // leader.
+  // leader. Several threads may call it at the same time.
   using OnRoute = std::function<void(const std::string& id, state::NodeId node)>;
   // It is called whenever a leader has been found, which may be the same as before.
   using OnLeader = std::function<void(state::NodeId leader)>;
@@ -43,7 +43,8 @@ class RouteMirror {
   void follow();
   Status apply(const node::RoutesResponse& changes, bool is_own_feed, const std::string& publisher);
   std::string read_publisher() const;
-  Status store(const std::string& id, const std::string& text, bool should_sync);
+  Status store(const std::string& id, const std::string& text, const std::filesystem::path& temporary,
+               bool should_sync) const;
   void remove_unlisted();
 
   const std::filesystem::path dir_;

@@ -5,12 +5,13 @@ import concurrent.futures
 import contextlib
 import json
 import sqlite3
+import subprocess
 import threading
 
 import psycopg
 import pytest
 
-from harness.cluster import BIN, PG_BIN, wait_until
+from harness.cluster import BIN, PG_BIN, ROOT, wait_until
 from harness.directories import cluster_directory
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.nodes import NodeCluster, virtual_hosts
@@ -212,6 +213,34 @@ def test_an_endpoint_that_never_suspends_starts_with_its_node(cluster):
     finally:
         cluster.helium("cluster", "placement", "--resume")
     assert (listed(main)["node"], main.sql("TABLE t")) == ("c", 1)
+
+
+@contextlib.contextmanager
+def slow_syncs(host, pid):
+    """Delays each sync of the process by 0.3 seconds, which is far below the time at which Helium calls a disk slow."""
+    subprocess.run([ROOT / "scripts" / "deps", "strace"], check=True)
+    script = 'strace -f -p "$0" -o syncs -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=300ms & read _; kill $!; wait'
+    with subprocess.Popen(host.command("sh", "-c", script, pid), stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as tracer:
+        assert "attached" in tracer.stderr.readline()
+        try:
+            yield
+        finally:
+            tracer.communicate("")
+
+
+@pytest.mark.long
+def test_a_node_with_slow_syncs_is_not_excluded_when_many_routes_change(cluster):
+    main, host = project_on(cluster, "c"), cluster.hosts["b"]
+    for number in range(40):
+        cluster.helium("endpoint", "create", f"replica{number}", "--hot-standby", "--project", main.project_id)
+    exclusions = cluster.nodes()["b"].get("exclusions")
+    relay = next(each for each in json.loads(cluster.helium("status", "--json", on=host))["daemons"] if each["name"] == "relay")
+    with slow_syncs(host, relay["pid"]):
+        cluster.api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": [cluster.network.address]}}}})
+        wait_until(lambda: (host.disk / "syncs").read_text().count("DELAYED") > 40, 120, "the syncs of all routes", 0.3)
+    assert cluster.nodes()["b"].get("exclusions") == exclusions
+    assert value_at(main, "b", "TABLE t") == 1
+    cluster.api("DELETE", main.project)
 
 
 @pytest.mark.long
