@@ -62,7 +62,8 @@ NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
     node.is_leader = each.id == leader;
     if (const std::string id = std::to_string(each.id); reports && reports->contains(id)) {
       node.report = reports->at(id).at("report");
-      if (reports->at(id).at("age_ms") < 5000) node.health = "up";  // The placement may not know the node yet.
+      // The placement status has each node's health. Without one, as during an election, a recent report means "up".
+      if (status.nodes.empty() && reports->at(id).at("age_ms") < 5000) node.health = "up";
     }
     const auto placed = std::ranges::find(status.nodes, each.id, &placement::NodePlacement::id);
     if (placed == status.nodes.end()) continue;

@@ -7,20 +7,18 @@
 #include "common/object_store/marker.h"
 #include "common/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "node/daemons/etcd_daemon.h"
 #include "node/daemons/front.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/endpoints/frozen_records.h"
+#include "node/supervisor/supervisor.h"
 
 namespace helium::supervisor {
 namespace {
 
 Status stop_fenced_node(const state::ClusterDir& cluster) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-  std::vector<node::Daemon> daemons = node::all_daemons(cluster);
-  if (node::has_etcd_member(cluster))
-    daemons.push_back(node::etcd_daemon(cluster, *cluster.config.find_node(cluster.config.own_node)));
+  std::vector<node::Daemon> daemons = configured_daemons(cluster);
   std::erase_if(daemons, [](const auto& each) { return each.id == node::kNodeAgentId || !node::find_daemon(each); });
   const Status stopped = node::stop_daemons(daemons, node::StopMode::kImmediate);
   for (const std::string& name : entry_names(cluster.endpoints_dir())) node::signal_agent(cluster, name, SIGINT);

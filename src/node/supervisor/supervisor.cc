@@ -61,6 +61,13 @@ std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesys
 
 }  // namespace
 
+std::vector<node::Daemon> configured_daemons(const state::ClusterDir& cluster) {
+  std::vector<node::Daemon> daemons = node::all_daemons(cluster);
+  if (node::has_etcd_member(cluster))
+    daemons.push_back(node::etcd_daemon(cluster, *cluster.config.find_node(cluster.config.own_node)));
+  return daemons;
+}
+
 Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
     HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
@@ -70,7 +77,17 @@ Supervisor::Supervisor(state::ClusterDir cluster) : cluster_(std::move(cluster))
     if (Clock::now() - begin < kSlowSync) fast_sync_at_ = Clock::now();
     return {};
   });
+  // The first report must list all daemons, because a node whose listed daemons are healthy counts as ready.
+  if (node::check_not_removed(cluster_)) {
+    for (const node::Daemon& daemon : configured_daemons(cluster_))
+      if (daemon.id != node::kNodeAgentId) watch_daemon(daemon);
+  }
   task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
+}
+
+void Supervisor::watch_daemon(const node::Daemon& daemon) {
+  addresses_.try_emplace(daemon.id, daemon.status);
+  watch(daemon.id, [checked = node::DaemonWatch(daemon)]() mutable { return checked.check(); });
 }
 
 void Supervisor::watch(const std::string& name, std::function<Status()> check) {
@@ -98,11 +115,7 @@ void Supervisor::reconcile() {
   std::set<std::string> names{kDiskCheck};
   const bool is_removed = !node::check_not_removed(cluster_);
   (void)write_broker_list(cluster_);  // The next call repeats it.
-  std::vector<node::Daemon> daemons = node::all_daemons(cluster_);
-  if (node::has_etcd_member(cluster_)) {
-    daemons.push_back(node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
-  }
-  for (const node::Daemon& daemon : daemons) {
+  for (const node::Daemon& daemon : configured_daemons(cluster_)) {
     if (daemon.id == node::kNodeAgentId) {
       // Opening and closing its own pid file would release this process's lock on it.
       if (is_outdated(daemon, ::getpid())) outdated.push_back(daemon.id);
@@ -113,10 +126,9 @@ void Supervisor::reconcile() {
       continue;
     }
     unwanted.erase(daemon.files.pid_file);
+    watch_daemon(daemon);
     // The check of an old address ends below, and the next call starts a new one.
-    HostPort& watched_address = addresses_.try_emplace(daemon.id, daemon.status).first->second;
-    if (std::exchange(watched_address, daemon.status) == daemon.status) names.insert(daemon.id);
-    watch(daemon.id, [checked = node::DaemonWatch(daemon)]() mutable { return checked.check(); });
+    if (std::exchange(addresses_.at(daemon.id), daemon.status) == daemon.status) names.insert(daemon.id);
     RestartSchedule& schedule = restarts_[daemon.id];
     const auto known = storage.find(daemon.files.pid_file);
     const std::optional<pid_t> pid = known != storage.end() ? known->second : node::find_daemon(daemon);

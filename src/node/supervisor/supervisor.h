@@ -8,6 +8,7 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/io/net.h"
 #include "common/state/cluster_dir.h"
+#include "node/daemons/daemons.h"
 #include "node/daemons/node_messages.h"
 
 namespace helium::supervisor {
@@ -29,6 +30,9 @@ class RestartSchedule {
   Timeout pause_{0};
 };
 
+// Returns the daemons that the configuration gives this node, including helium_node and its etcd member.
+std::vector<node::Daemon> configured_daemons(const state::ClusterDir& cluster);
+
 class Supervisor {
  public:
   explicit Supervisor(state::ClusterDir cluster);
@@ -48,6 +52,7 @@ class Supervisor {
   void reconcile();
   // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
   void watch(const std::string& name, std::function<Status()> check);
+  void watch_daemon(const node::Daemon& daemon);
 
   state::ClusterDir cluster_;                        // Only task_ uses it.
   std::map<std::string, RestartSchedule> restarts_;  // Only task_ uses it.

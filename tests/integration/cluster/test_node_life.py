@@ -397,6 +397,7 @@ def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
         assert cluster.run(*JOIN, on=d, check=False).returncode not in (0, 1)
     del d.environment[failpoints.VARIABLE]
     assert "now node 'd'" in cluster.helium(*JOIN, on=d)
+    assert len(cluster.nodes()["d"]["report"]["daemons"]) == 2  # This is usually its first report.
     assert "still node 'd'" in cluster.helium(*JOIN, on=d)
     cluster.wait_until_healthy()
     node, key = cluster.nodes()["d"]["id"], secret_key_of(d)
@@ -404,7 +405,7 @@ def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
     wait_until(lambda: [status_at_safekeeper(cluster, key, token) for token in tokens] == [404] * 3, 60, "node b to receive the key of d")
 
     assert "is drained" in cluster.helium("node", "drain", "d")
-    assert "up, drained" in cluster.helium("node", "list")
+    wait_until(lambda: "up, drained" in cluster.helium("node", "list"), 60, "node d to be listed as drained", 0.3)
     cluster.network.partition(d)
     cluster.helium("node", "remove", "d")
     assert [status_at_safekeeper(cluster, key, token) for token in tokens] == [401] * 3
