@@ -111,7 +111,7 @@ def test_followers_forward_and_take_over_from_the_first_node(cluster):
     cluster.main.sql("INSERT INTO t VALUES (2)")
     # The first node's three safekeepers are older than the broker of c. Only one of them is left.
     wait_until(lambda: broker_status(c)["subscribers"] == 6, 60, "all safekeepers and pageservers to use the last broker", 0.3)
-    assert broker_status(c)["entries"] >= 3
+    wait_until(lambda: broker_status(c)["entries"] >= 3, 60, "the safekeepers to publish at the last broker", 0.3)
     # The rest of the test loses the first node, whether or not it is still the leader.
     a.crash()
     with using(cluster, "c"):

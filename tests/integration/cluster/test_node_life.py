@@ -212,11 +212,12 @@ def test_the_token_that_storage_sees_runs_nothing_on_a_node(cluster):
 
 def test_commands_work_on_both_kinds_of_node_or_say_where_to_run(cluster):
     b = cluster.hosts["b"]
-    assert "control  a: connected" in cluster.helium("status", on=b)
-    assert "the control plane gets this node's reports" in cluster.helium("doctor", on=b)
+    wait_until(lambda: "control  a: connected" in cluster.helium("status", on=b), 60, "an accepted report")
+    wait_until(lambda: "the control plane gets this node's reports" in cluster.helium("doctor", on=b), 60, "an accepted report")
     assert "node agent started" in cluster.helium("logs", "node", on=b)
-    assert "node 'c' is up" in cluster.helium("doctor")
-    assert [(each["name"], each["health"]) for each in cluster.api("GET", "/cluster")["nodes"]] == [(name, "up") for name in "abc"]
+    wait_until(lambda: "node 'c' is up" in cluster.helium("doctor"), 60, "node c to count as up")
+    wait_until(lambda: {each["name"]: each["health"] for each in cluster.api("GET", "/cluster")["nodes"]} == dict.fromkeys("abc", "up"),
+               60, "all nodes to count as up")
     for command in (("project", "list"), ("node", "list"), ("auth", "rotate"), ("config", "set", "keep-wal-mb", "5")):
         assert "hint: Run it on a.\n" in cluster.error_on(b, *command)
     for command in (("safekeeper", "add"), ("safekeeper", "replace", "4", "9"), ("pageserver", "add"), ("pageserver", "remove", "2")):

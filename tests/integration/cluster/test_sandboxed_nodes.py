@@ -106,7 +106,8 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
 
     cluster.wait_until_healthy()
     cluster.helium("project", "set", branch.project_id, "--egress", "none")
-    cluster.helium("endpoint", "move", branch.endpoint_id, "b")
+    # The move is refused until the leader has asked the new node for its builds of PostgreSQL.
+    wait_until(lambda: cluster.run("endpoint", "move", branch.endpoint_id, "b", check=False).returncode == 0, 60, "the move", 0.5)
     assert attack(branch, "return os.getuid()") > 2_000_000_000
     assert "CREATE TABLE public.t" in api("GET", branch.path + "/schema?db_name=neondb")["sql"]
     options = {"branch_id": branch.id, "type": "read_only", "settings": {"pg_settings": {"hot_standby_feedback": "on"}}}
