@@ -80,9 +80,7 @@ def test_an_upgrade_can_be_undone_until_it_is_final(one_machine):
     # The relay on a still runs the old release, and must learn of a new node.
     select_release(c, 1)
     cluster.join("c", "compute")
-    cluster.wait_until_healthy()
-    # The move is refused until the leader has asked the new node for its builds of PostgreSQL.
-    wait_until(lambda: cluster.run("endpoint", "move", cluster.main.endpoint_id, "c", check=False).returncode == 0, 60, "the move", 0.5)
+    cluster.helium("endpoint", "move", cluster.main.endpoint_id, "c")  # It waits until the leader knows the new node.
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
     assert c.run("pgrep", "compute_ctl").stdout
 

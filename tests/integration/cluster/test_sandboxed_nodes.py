@@ -106,8 +106,7 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
 
     cluster.wait_until_healthy()
     cluster.helium("project", "set", branch.project_id, "--egress", "none")
-    # The move is refused until the leader has asked the new node for its builds of PostgreSQL.
-    wait_until(lambda: cluster.run("endpoint", "move", branch.endpoint_id, "b", check=False).returncode == 0, 60, "the move", 0.5)
+    cluster.helium("endpoint", "move", branch.endpoint_id, "b")
     assert attack(branch, "return os.getuid()") > 2_000_000_000
     assert "CREATE TABLE public.t" in api("GET", branch.path + "/schema?db_name=neondb")["sql"]
     options = {"branch_id": branch.id, "type": "read_only", "settings": {"pg_settings": {"hot_standby_feedback": "on"}}}
@@ -194,7 +193,7 @@ def test_a_logical_follower_reaches_its_primary_on_another_node(cluster, outside
     cluster.join("b", "compute")
     cluster.wait_until_healthy()
     [target] = cluster.host.disk.glob(".helium/endpoints/target-*")
-    wait_until(lambda: cluster.run("endpoint", "move", target.name, "b", check=False).returncode == 0, 60, "the new node to take it", interval=1)
+    cluster.helium("endpoint", "move", target.name, "b")
     source.sql("INSERT INTO t VALUES (1)")
     main.catch_up(source)
     cluster.hosts["b"].crash()

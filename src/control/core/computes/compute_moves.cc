@@ -25,6 +25,7 @@ namespace {
 
 constexpr Timeout kDrainSessionsTimeout = std::chrono::seconds(10);
 constexpr Timeout kDrainStopTimeout = std::chrono::seconds(20);
+constexpr Timeout kNodeRecordTimeout = std::chrono::seconds(10);
 
 Result<state::WorkLock> lock_move(const state::Cluster& cluster, const std::string& name, Timeout timeout) {
   return state::WorkLock::acquire(cluster, "the move of endpoint " + name, timeout);
@@ -37,6 +38,20 @@ Status set_moving(state::Cluster& cluster, const Assignment& assignment, bool is
   if (const Result<Endpoint> endpoint = find_endpoint(cluster, assignment.name))
     publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   return {};
+}
+
+// Waits until the controller has stored the health and the PostgreSQL builds of a compute node. That takes about a
+// second after the node has joined. Returns the latest records, also after the timeout.
+ComputeNodeRecords wait_for_node_record(const state::Cluster& cluster, state::NodeId id) {
+  const state::NodeConfig* const node = cluster.config.find_node(id);
+  const bool is_compute = node != nullptr && node->has_role(state::NodeRole::kCompute);
+  const auto deadline = std::chrono::steady_clock::now() + kNodeRecordTimeout;
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    const ComputeNodeRecords records = load_compute_nodes(cluster);
+    const ComputeNodeRecord record = records.contains(id) ? records.at(id) : ComputeNodeRecord();
+    const bool is_known = record.is_down || (record.is_up && !record.platforms.empty());
+    if (!is_compute || is_known || std::chrono::steady_clock::now() > deadline) return records;
+  }
 }
 
 // Holds new clients back, and gives the sessions time to end their transactions. The agent then suspends itself.
@@ -130,8 +145,8 @@ Status perform_compute_move(state::Cluster& cluster, const placement::ComputeMov
 
 Status move_endpoint(state::Cluster& cluster, const std::string& name, state::NodeId target) {
   using enum placement::ComputeMove::Kind;
+  const ComputeNodeRecords records = wait_for_node_record(cluster, target);
   HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
-  const ComputeNodeRecords records = load_compute_nodes(cluster);
   const placement::ComputeView compute = view_compute(cluster, records, endpoint);
   if (compute.node == target) return {};
   HELIUM_ASSIGN(const std::vector<placement::ComputeNodeView> nodes, view_compute_nodes(cluster, records));

@@ -14,6 +14,7 @@ namespace helium::control {
 // endpoint is no longer on `move.from`. Reloads the cluster.
 Status perform_compute_move(state::Cluster& cluster, const placement::ComputeMove& move);
 // Moves an endpoint at the operator's request, without the planner's brakes. Returns kInvalid if it cannot run there.
+// It waits up to ten seconds for a target that has just joined or whose report is late.
 Status move_endpoint(state::Cluster& cluster, const std::string& name, state::NodeId target);
 // Lets clients in again if the process that was moving the endpoint has died.
 Status end_abandoned_move(state::Cluster& cluster, const Assignment& assignment);
