@@ -20,6 +20,7 @@ def test_a_name_builds_only_its_own_program():
 
 def test_every_group_of_long_tests_has_tests():
     assert set(map(long_groups.group_of, python_tests.select("long"))) == set(long_groups.PATTERNS)
+    assert set(map(long_groups.group_of, unit_tests.select("release", long=True))) == {"units", "engine-model"}
 
 
 def test_every_corpus_belongs_to_a_fuzzer():

@@ -120,7 +120,7 @@ def main():
             subprocess.run([ROOT / "scripts" / "deps", "build", "check"], stdout=sys.stderr, check=True)
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
             for name in find(options.names, options.long):
-                print(f"{long_groups.group_of(name) if '::' in name else 'units':14} {name}" if options.long else name)
+                print(f"{long_groups.group_of(name):14} {name}" if options.long else name)
             return 0
         run(options)
     except BuildError as error:

@@ -46,10 +46,20 @@ PATTERNS = {
 }
 # Each run of these groups takes 30 minutes and has a new seed. They become the groups NAME-1, NAME-2 and so on.
 RUNS = {"branch-storm": 4, "zone-chaos": 2}
+# The long unit tests of this suite take longer than all others together, so they are a group of their own.
+ENGINE_MODEL = "EngineModel."
 
 
 def group_of(test):
+    """Returns the group of a long pytest test, or of a long unit test in the release build."""
+    if "::" not in test:
+        return "engine-model" if ENGINE_MODEL in test else "units"
     return next(group for group, pattern in PATTERNS.items() if re.search(pattern, test))
+
+
+def _run_unit_tests():
+    unit_tests.run("release")
+    unit_tests.run("release", long=True, excluded=[f"{ENGINE_MODEL}*"])
 
 
 def _run_python_tests(group):
@@ -61,7 +71,8 @@ def _run_sanitized_daemons(preset):
 
 
 GROUPS = {
-    "units": lambda: (unit_tests.run("release"), unit_tests.run("release", long=True)),
+    "units": _run_unit_tests,
+    "engine-model": lambda: unit_tests.run("release", [ENGINE_MODEL], long=True),
     "asan-units": lambda: unit_tests.run("asan", long=True),
     "asan-daemons": lambda: _run_sanitized_daemons("asan"),
     "tsan-units": lambda: unit_tests.run("tsan"),
