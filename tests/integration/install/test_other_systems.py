@@ -21,6 +21,14 @@ def deps(system, *arguments, **environment):
                           capture_output=True, text=True)
 
 
+def path_with(directory, scripts):
+    """Writes {name: shell commands} as programs into `directory`, and returns a PATH in which they come first."""
+    for name, script in scripts.items():
+        (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / name).chmod(0o755)
+    return f"{directory}:{os.environ['PATH']}"
+
+
 @pytest.mark.parametrize("system, postgres", [("debian-12", "postgresql-15"), ("debian-13", "postgresql-17"),
                                               ("ubuntu-24.04", "postgresql-16")])
 def test_deps_lists_the_postgresql_of_each_system(system, postgres):
@@ -30,13 +38,19 @@ def test_deps_lists_the_postgresql_of_each_system(system, postgres):
 @pytest.mark.parametrize("system, query, manager, package", [("fedora-42", "rpm", "dnf", "gcc-c++"), ("arch-", "pacman", "pacman", "gcc")])
 def test_deps_calls_the_package_manager_of_fedora_and_arch(system, query, manager, package, temp_dir):
     """The package manager is a stand-in that has nothing installed, so this does not show that the names exist."""
-    scripts = {query: "exit 1", "sudo": '"$@"', manager: f'[ "$1" != --query ] && echo "$@" >{temp_dir}/installed'}
-    for name, script in scripts.items():
-        (temp_dir / name).write_text(f"#!/bin/sh\n{script}\n")
-        (temp_dir / name).chmod(0o755)
-    assert deps(system, "build", PATH=f"{temp_dir}:{os.environ['PATH']}").returncode == 0
+    path = path_with(temp_dir, {query: "exit 1", "sudo": '"$@"', manager: f'[ "$1" != --query ] && echo "$@" >{temp_dir}/installed'})
+    assert deps(system, "build", PATH=path).returncode == 0
     assert package in (temp_dir / "installed").read_text().split()
     assert "only for Debian and Ubuntu" in deps(system, "check").stderr
+
+
+def test_concurrent_calls_of_deps_wait_for_each_other(temp_dir):
+    """Tests that run in parallel install their own packages. Like the stand-in, `apt-get update` fails if another one runs."""
+    apt_get = f"mkdir {temp_dir}/lock || exit 100; sleep 0.2; rmdir {temp_dir}/lock"
+    path = path_with(temp_dir, {"dpkg-query": "exit 1", "sudo": '"$@"', "apt-get": apt_get})
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        results = list(pool.map(lambda group: deps("debian-12", group, PATH=path), ["vm", "systems", "strace"]))
+    assert [(result.returncode, result.stderr) for result in results] == [(0, "")] * 3
 
 
 def test_deps_refuses_an_unknown_system():
