@@ -1,9 +1,10 @@
-"""Distributes the tests among pytest-xdist's workers, and records the processor time of each test."""
+"""Distributes the tests among pytest-xdist's workers, and adds processor times and the output of failed programs to the report."""
 
 import contextlib
 import gc
 import os
 import pathlib
+import subprocess
 
 import pytest
 
@@ -11,6 +12,7 @@ import pytest
 LONGEST_FIRST = ("test_console.py", "test_control_nodes.py", "test_existing_etcd.py", "test_node_lease.py",
                  "integration/faults/", "cluster_lifecycle", "full_disk", "standby_follows",
                  "test_site.py", "test_linters.py", "test_models.py")
+FAILED_PROGRAM_LINES = 15  # of each of its two streams
 
 
 def pytest_addoption(parser):
@@ -32,6 +34,15 @@ def pytest_collection_modifyitems(config, items):
     for item in filter(_shares_fixtures_with_its_file, items):
         item.add_marker(pytest.mark.xdist_group(item.path.stem))
     items.sort(key=lambda item: not (_shares_fixtures_with_its_file(item) or any(name in item.nodeid for name in LONGEST_FIRST)))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(call):
+    """Adds the captured output of a failed program to the failure, because Python's message has only the exit status."""
+    if call.excinfo and isinstance(error := call.excinfo.value, (subprocess.CalledProcessError, subprocess.TimeoutExpired)):
+        for output in filter(None, (error.stdout, error.stderr)):
+            text = output if isinstance(output, str) else output.decode(errors="replace")
+            error.add_note("\n".join(text.splitlines()[-FAILED_PROGRAM_LINES:]))
 
 
 def _processor_ticks(pid):

@@ -1,8 +1,11 @@
 """Checks that ./check finds every test, and builds no more than a test needs."""
 
 import re
+import shutil
+import subprocess
 
 from runner import fuzzers, long_groups, python_tests, unit_tests
+from runner.report import ROOT
 from sources import cpp_files
 
 
@@ -33,3 +36,14 @@ def test_a_program_is_built_again_for_any_case_that_has_not_run():
     assert not unit_tests.has_remaining_cases("web_token_test", cases, have_run)
     for listed, ran in ((cases, have_run[1:]), (cases[1:], have_run[1:]), ([*cases, f"Prefix/{cases[0]}/1"], have_run)):
         assert unit_tests.has_remaining_cases("web_token_test", listed, ran)
+
+
+def test_a_failure_shows_what_a_failed_program_printed(tmp_path):
+    shutil.copy(ROOT / "tests" / "conftest.py", tmp_path)
+    (tmp_path / "test_failing.py").write_text(
+        "import subprocess\n"
+        "def test_failing():\n"
+        "    subprocess.run('echo $((6 * 7)) tables; echo $((6 * 8)) errors >&2; false', shell=True, capture_output=True, check=True)\n")
+    subprocess.run([*python_tests.PYTEST, "--tb=short", "--junitxml=report.xml"], cwd=tmp_path, capture_output=True)
+    failure = (tmp_path / "report.xml").read_text()
+    assert "42 tables" in failure and "48 errors" in failure
