@@ -10,7 +10,7 @@ import pytest
 from harness.cluster import PG_DISTRIB_DIR, PG_VERSION
 from harness.console import Console
 from harness.control_plane import Branch, as_admin
-from harness.sandboxes import cluster_of_superusers
+from harness.sandboxes import cluster_of_superusers, suspending_new_endpoints
 from request_support import open_merge, rows, run
 
 VERSIONS = [PG_VERSION, *(pytest.param(each, marks=pytest.mark.long) for each in range(14, 20) if each != PG_VERSION)]
@@ -57,6 +57,12 @@ def cluster(request):
         if not result.is_isolated:
             result.helium("config", "set", "superuser=false")
         yield result
+
+
+@pytest.fixture(autouse=True)
+def freed_capacity(cluster):
+    with suspending_new_endpoints(cluster.api):
+        yield
 
 
 def protected_project(cluster, version=PG_VERSION):

@@ -16,6 +16,7 @@ from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
 from harness.leaked_verifiers import VERIFIERS, current_wal_segment, leaked_secrets
 from harness.proxy_support import Refused
+from harness.sandboxes import suspending_new_endpoints
 
 MARKER = "s3cr3t"
 # ANALYZE stores values only if a column has at least two.
@@ -62,6 +63,14 @@ def create_production(api, **options):
     api("PATCH", branch.path, {"branch": {"protected": True}})
     branch.project_key = api.cluster.key("ci", "--project", branch.project_id)
     return branch
+
+
+@pytest.fixture(autouse=True)
+def freed_capacity(request):
+    """Only the isolated cluster limits its endpoints."""
+    is_isolated = "[isolated]" in request.node.name
+    with suspending_new_endpoints(request.getfixturevalue("api_of_each_mode")) if is_isolated else contextlib.nullcontext():
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -16,6 +16,8 @@ from harness.control_plane import ControlPlaneCluster
 from harness.directories import cluster_directory
 
 SMALLEST = {"autoscaling_limit_min_cu": 0.25, "autoscaling_limit_max_cu": 0.25}
+# The capacity is that of a machine with 16 GB, so that a test which needs more fails on every machine.
+SETTINGS = {"sandbox-disk": "1GB", "compute-frozen-seconds": 0, "compute-memory": "11GB"}
 
 # What the code of run_inside() can use without an import.
 PRELUDE = """
@@ -76,7 +78,7 @@ def cluster_of_superusers(is_isolated, settings=()):
             cluster_directory(on_disk=True) as path:
         patch.setenv("SECRET_OF_THE_OPERATOR", "1")
         cluster = ConfiguredCluster.__new__(ConfiguredCluster)
-        cluster.is_isolated, cluster.settings = is_isolated, {"sandbox-disk": "1GB", "compute-frozen-seconds": 0} | dict(settings)
+        cluster.is_isolated, cluster.settings = is_isolated, SETTINGS | dict(settings)
         options = isolation_options(cgroup) if is_isolated else ["--superuser", "--compute-cgroup", cgroup]
         try:
             cluster.__init__(path, init_options=[*options, "--pg-distrib-dir", str(PG_DISTRIB_DIR)])
@@ -84,6 +86,19 @@ def cluster_of_superusers(is_isolated, settings=()):
             cluster.check_logs()
         finally:
             cluster.destroy()
+
+
+@contextlib.contextmanager
+def suspending_new_endpoints(api):
+    """Suspends the endpoints that are created in the block at its end, because each running one reserves 1 GB of the capacity."""
+    def endpoints():
+        projects = [f"/projects/{each['id']}" for each in api("GET", "/projects?limit=400")["projects"]]
+        return {f"{path}/endpoints/{each['id']}" for path in projects for each in api("GET", path + "/endpoints")["endpoints"]}
+
+    before = endpoints()
+    yield
+    for path in endpoints() - before:
+        api("POST", path + "/suspend")
 
 
 def create_neighbour(api):
