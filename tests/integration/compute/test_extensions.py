@@ -7,7 +7,6 @@ sequential scans. Finally storage is compared with the compute page by page. The
 pgvector into a copy of the installation.
 """
 
-import fcntl
 import json
 import subprocess
 import sys
@@ -16,6 +15,7 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import BIN, PG_BIN, PG_VERSION, ROOT, wait_until
+from harness.debian_machine import one_worker_at_a_time
 from test_cache import BUDGET, largest_size
 
 sys.path.append(str(ROOT / "tests" / "suites"))
@@ -27,9 +27,8 @@ PGVECTOR = BIN.parent / "pgvector"
 
 @pytest.fixture(scope="module", autouse=True)
 def packages():
-    with open(ROOT / "scripts" / "deps") as script:
-        fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
-        subprocess.run([script.name, "extensions"], check=True)
+    subprocess.run([ROOT / "scripts" / "deps", "extensions"], check=True)
+    with one_worker_at_a_time():
         subprocess.run([ROOT / "scripts" / "pgvector_source", PGVECTOR], check=True)
 
 

@@ -6,7 +6,6 @@ marks hidden set-up, files, and blocks that cannot be run.
 
 import contextlib
 import dataclasses
-import fcntl
 import os
 import re
 import shlex
@@ -138,9 +137,7 @@ for image in {images}; do ln -s "$image" {cache}; done
 
 def install_clients():
     """Installs the drivers and frameworks that some long pages use. Returns their node_modules."""
-    with open(ROOT / "scripts" / "deps") as script:
-        fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
-        subprocess.run([script.name, "guides"], check=True)
+    subprocess.run([ROOT / "scripts" / "deps", "guides"], check=True)
     return subprocess.check_output([ROOT / "scripts" / "npm_packages", "tests/guide_clients"], text=True).strip()
 
 

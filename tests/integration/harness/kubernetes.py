@@ -4,7 +4,6 @@ The programs come from conda-forge and Debian. Nothing outside the hosts' namesp
 so resource limits have no effect. Volumes are directories on the hosts' disks, and nothing enforces network policies.
 """
 
-import fcntl
 import json
 import os
 import secrets
@@ -86,9 +85,7 @@ def install_programs():
     """Returns the directory with the programs of Kubernetes and Helm. Skips the test if they cannot be installed."""
     if reason := virtual_hosts.unsupported_reason():
         pytest.skip(reason)
-    with open(ROOT / "scripts" / "deps") as script:
-        fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
-        subprocess.run([script.name, "kubernetes"], check=True)
+    subprocess.run([ROOT / "scripts" / "deps", "kubernetes"], check=True)
     return conda.install("kubernetes-1.34.3", *CONDA_PACKAGES)
 
 
