@@ -491,10 +491,10 @@ def test_more_branches_do_not_multiply_the_lag_limit(api):
         return float(found[1]) if found else 0
 
     def write_on_new_branch(megabytes):
+        """The endpoint keeps running. The pageserver would otherwise flush the branch, if earlier tests have left many idle ones."""
         branch = root.child()
         api.cluster.helium("endpoint", "set", branch.endpoint_id, "--backpressure=flushed=off")
         branch.sql(f"SELECT pg_logical_emit_message(true, 'x', repeat('x', {megabytes} << 20))")
-        stop_immediately(branch)
 
     for _ in range(3):
         write_on_new_branch(29)
