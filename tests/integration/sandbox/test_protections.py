@@ -101,9 +101,12 @@ PROTECTIONS = {
     "term after a thaw": Protection(
         *TERM_CHECK, FROZEN + "a_replaced_primary_serves_no_old_row_after_its_thaw[tenants]", r"assert 1 is None"),
 }
+# The list of the variables that reach an agent in a sandbox.
+SANDBOX_VARIABLES = "src/common/process/environment.cc", b"kTuningVariables[] = {"
 
 
 def test_each_protection_and_its_attack_still_exist():
+    assert (ROOT / SANDBOX_VARIABLES[0]).read_bytes().count(SANDBOX_VARIABLES[1]) == 1
     for name, each in PROTECTIONS.items():
         for file, code, _ in each.edits():
             assert (ROOT / "src" / file).read_text().count(code) == 1, name
@@ -122,8 +125,8 @@ def switchable_programs():
         for file, code, switchable in each.edits():
             replacement = switchable.replace("OFF", is_off).format(code)
             contents["src/" + file] = contents["src/" + file].replace(code.encode(), replacement.encode())
-    supervisor = "src/compute/agent/sandbox/supervisor.cc"  # It lists the variables that reach an agent in a sandbox.
-    contents[supervisor] = contents[supervisor].replace(b'"HELIUM_LOG",', b'"HELIUM_LOG", "WITHOUT_PROTECTION", "HELIUM_PASS_VARIABLES",')
+    file, code = SANDBOX_VARIABLES
+    contents[file] = contents[file].replace(code, code + b'"WITHOUT_PROTECTION", "HELIUM_PASS_VARIABLES", ')
     for source in copy.glob("src/**/*.cc"):
         if str(source.relative_to(copy)) not in contents:
             source.unlink()
