@@ -92,7 +92,7 @@ def test_a_diff_and_the_tools_of_agents_list_all_tables(api, changed):
 def test_a_merge_with_a_migration(changed):
     source, target = changed
     request = open_merge(source, target).expect("ready")
-    migration = request["scripts"]["before"] + "\n-- Reviewed."
+    migration = request["scripts"]["before"] + request["scripts"]["after"] + "\n-- Reviewed."
     assert len(migration) > 64 << 10
     request.patch(migration=migration, with_rows=True).expect("ready").post("merge").expect("merged")
     assert total(target, "amount + length(coalesce(a_column_of_the_next_release, ''))") == 3 * TABLES
