@@ -64,7 +64,8 @@ def test_ctrl_c_arrives_once_and_a_hangup_ends_the_command(shop, local):
     program = """from signal import *
 pthread_sigmask(SIG_BLOCK, [SIGINT]); print(flush=True); sigwait([SIGINT]); print(sigtimedwait([SIGINT], 1), flush=True); pause()"""
     terminal, device = pty.openpty()
-    with subprocess.Popen(["setsid", "--ctty", *RUN, "--", sys.executable, "-c", program], env=local, stdin=device, stdout=subprocess.PIPE) as process:
+    on_terminal = ["env", "--default-signal=HUP", "setsid", "--ctty"]  # Under nohup, the command would inherit that it ignores a hangup.
+    with subprocess.Popen([*on_terminal, *RUN, "--", sys.executable, "-c", program], env=local, stdin=device, stdout=subprocess.PIPE) as process:
         os.close(device)
         process.stdout.readline()
         os.write(terminal, b"\x03")
