@@ -33,6 +33,7 @@ def branch(api):
     # The status is 423 while a finished merge still deletes its temporary branch.
     status, body = wait_until(lambda: (reply := api.send("DELETE", result.project))[0] != 423 and reply, 120, "the deletion")
     assert status == 200, body
+    api.finish(body)
 
 
 def test_an_owner_is_a_superuser_and_a_suspend_keeps_the_local_state(api, branch):
