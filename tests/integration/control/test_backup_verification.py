@@ -40,8 +40,10 @@ def failure(cluster, *command):
     return result.stdout + result.stderr
 
 
-def suspend_and_upload(cluster, branch):
-    cluster.api("POST", branch.endpoint + "/suspend")
+def suspend_and_upload(cluster, *branches):
+    """Takes all branches whose endpoints run, because the lag covers the whole cluster and even an idle endpoint writes WAL."""
+    for branch in branches:
+        cluster.api("POST", branch.endpoint + "/suspend")
     wait_until(lambda: cluster.status()["recovery_point"]["lag_seconds"] == 0, 60, "the upload of the WAL", 0.3)
     wait_for_state_upload(cluster)
 
@@ -93,8 +95,7 @@ def test_a_scrub_repairs_only_from_intact_copies_and_only_as_the_owner(make_clus
         admin.execute("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 34000000))")
     child = main.child()
     child.sql("INSERT INTO t VALUES (0)")
-    for each in child, main:
-        suspend_and_upload(cluster, each)
+    suspend_and_upload(cluster, child, main)
     cluster.helium("pageserver", "stop", "-m", "immediate")  # After its next upload, the safekeepers would delete their WAL.
     assert "repaired objects: 0, damaged objects: 0" in cluster.helium("cluster", "scrub")
 
@@ -180,10 +181,11 @@ def test_a_drill_has_no_side_effect_and_finds_a_wrong_index(s3_server, make_clus
         publisher.accept()
 
     cluster.start()
+    wait_until(lambda: main.state() == "active", 60, "the start of the endpoint with the subscription")
     other.sql(TABLE)
     with other.admin() as admin:
         admin.execute("UPDATE pg_index SET indoption = '3' WHERE indexrelid = 't_n'::regclass")
-    suspend_and_upload(cluster, other)
+    suspend_and_upload(cluster, main, other)
     assert 'invariant violated for index "t_n"' in failure(cluster, "cluster", "drill", "--only-project", other.project_id)
     assert re.search("drill +FAILED at .*; last succeeded at", cluster.helium("status"))
     other.sql("DROP INDEX t_n")
