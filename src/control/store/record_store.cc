@@ -55,7 +55,9 @@ std::invoke_result_t<Work> RecordStore::in_transaction(bool writes, Work work) {
 Status RecordStore::open(const std::filesystem::path& file, bool may_create) {
   if (std::error_code ignored; !may_create && !std::filesystem::exists(file, ignored))
     return fail(ErrorCode::kCorrupt, "control.db, which stores the tenants and branches, is missing",
-                fmt::format("Restore '{}' from a backup.", file.string()));
+                fmt::format("Restore '{}' from a backup. If you meant to delete the cluster, delete the rest of its "
+                            "directory.",
+                            file.string()));
   const MutexLock lock(mutex_);
   dir_ = file.parent_path();
   HELIUM_TRY(db_.open(file, may_create));

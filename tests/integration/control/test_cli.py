@@ -14,6 +14,7 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import PG_BIN, PG_VERSION, pid_alive, wait_until
+from harness.control_plane import ControlPlaneCluster
 
 COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list", "tenant set-default", "timeline",
             "timeline create", "timeline branch", "timeline list", "endpoint", "endpoint create", "endpoint start",
@@ -301,6 +302,16 @@ def test_processes_end_when_their_directory_is_deleted(cluster):
     cluster.init()
     cluster.start()
     cluster.create_tenant()
+
+
+def test_daemons_end_when_the_deletion_of_their_directory_is_incomplete(make_cluster_of):
+    """`rm -r` leaves the files that daemons have created meanwhile, and with them the directories."""
+    cluster = make_cluster_of(ControlPlaneCluster)
+    for name in ("node.pid", "storage_broker.pid", "control.db"):
+        (cluster.repo / name).unlink()
+    cluster.expect_log("directory is being deleted", "which stores the tenants")
+    wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
+    assert "delete the rest" in cluster.expect_error("stop")
 
 
 def dies_at(cluster, step, *arguments):
