@@ -26,25 +26,14 @@ void forward_to_foreground(int number, siginfo_t* info, void*) {
   // A terminal signals the whole process group, except that only the leader of the session gets the hangup.
   const bool has_reached_command = info->si_code == SI_KERNEL && (number != SIGHUP || ::getsid(0) != ::getpid());
   const pid_t pid = foreground_pid;
-  if (pid == 0) signal_before_start = number;
+  const bool is_stopping = pid < 0 || (pid == 0 && signal_before_start.exchange(number) != 0);
   if (pid > 0 && !has_reached_command && info->si_pid != pid) ::kill(pid, number);
   // Supervisors often send a signal twice, which must not interrupt the caller's cleanup. Another Ctrl-C does.
-  if (pid < 0 && number == SIGINT && has_reached_command) {
+  if (is_stopping && number == SIGINT && has_reached_command) {
     std::signal(number, SIG_DFL);
     std::raise(number);
   }
   errno = saved_errno;
-}
-
-void install_signal_forwarding() {
-  for (const int number : kForwardedSignals) {
-    struct sigaction action{};
-    ::sigaction(number, nullptr, &action);
-    if (action.sa_handler == SIG_IGN) continue;  // The command must inherit this, for example from nohup.
-    action.sa_sigaction = forward_to_foreground;
-    action.sa_flags = SA_SIGINFO | SA_RESTART;
-    ::sigaction(number, &action, nullptr);
-  }
 }
 
 std::vector<std::string> add_inherited_variables(const std::vector<std::string>& variables) {
@@ -59,7 +48,22 @@ std::vector<std::string> add_inherited_variables(const std::vector<std::string>&
 
 }  // namespace
 
+void catch_signals_for_command() {
+  for (const int number : kForwardedSignals) {
+    struct sigaction action{};
+    ::sigaction(number, nullptr, &action);
+    if (action.sa_handler == SIG_IGN) continue;  // The command must inherit this, for example from nohup.
+    action.sa_sigaction = forward_to_foreground;
+    action.sa_flags = SA_SIGINFO | SA_RESTART;
+    ::sigaction(number, &action, nullptr);
+  }
+}
+
 Result<int> run_in_foreground(const std::vector<std::string>& words, const std::vector<std::string>& variables) {
+  if (const int number = signal_before_start) {
+    foreground_pid = -1;
+    return W_EXITCODE(0, number);
+  }
   process::SpawnOptions options;
   // env searches PATH, and has the shell's exit statuses for a command that cannot run.
   options.argv = {"/usr/bin/env", "--"};
@@ -71,7 +75,6 @@ Result<int> run_in_foreground(const std::vector<std::string>& words, const std::
     return true;
   };
   std::signal(SIGCHLD, SIG_DFL);  // If it were ignored, the kernel would discard the status.
-  install_signal_forwarding();
   HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
   foreground_pid = pid;
   if (signal_before_start != 0) ::kill(pid, signal_before_start);

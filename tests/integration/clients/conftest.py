@@ -1,7 +1,10 @@
 """Fixtures for the tests of `helium branch run` and of the packages in clients/."""
 
+import contextlib
+import http.server
 import os
 import subprocess
+import threading
 
 import pytest
 
@@ -23,6 +26,30 @@ class Shop:
         """Returns all branches but main, by name."""
         listed = self.api("GET", f"{self.main.project}/branches?include_deleted={str(include_deleted).lower()}")["branches"]
         return {each["name"]: each for each in listed if each["id"] != self.main.id}
+
+    @contextlib.contextmanager
+    def api_proxy(self, delivers):
+        """Yields the URL of a proxy for the API. It calls delivers(method) with each response, and drops the response if that returns False."""
+        cluster = self.api.cluster
+
+        class Proxy(http.server.BaseHTTPRequestHandler):
+            def forward(self):
+                with contextlib.closing(cluster.connect_to_api()) as connection:
+                    connection.request(self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))), dict(self.headers))
+                    response = connection.getresponse()
+                    if delivers(self.command):
+                        self.send_response_only(response.status)
+                        self.end_headers()
+                        self.wfile.write(response.read())
+
+            do_GET = do_POST = do_DELETE = forward
+
+        with http.server.HTTPServer(("127.0.0.1", 0), Proxy) as server:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            try:
+                yield f"http://127.0.0.1:{server.server_port}"
+            finally:
+                server.shutdown()
 
     def check_branch_lasts_until_kill(self, process, kill):
         """`process` has one temporary branch with a short time to live, and never ends by itself."""

@@ -60,6 +60,21 @@ def test_signals_reach_the_command(shop, local):
 
 
 @pytest.mark.long
+def test_a_signal_during_the_creation_deletes_the_branch_and_starts_no_command(shop, temp_dir):
+    def delivers(method):
+        if method == "POST":
+            process.terminate()
+        return True
+
+    with shop.api_proxy(delivers) as url:
+        call(shop.env, "helium", "context", "add", "ci", url, check=True)
+        process = start(shop.env, *RUN, "--", "touch", temp_dir / "started")
+        with process:
+            assert process.wait(60) == -signal.SIGTERM
+    assert not shop.branches(include_deleted=True) and not (temp_dir / "started").exists()
+
+
+@pytest.mark.long
 def test_ctrl_c_arrives_once_and_a_hangup_ends_the_command(shop, local):
     program = """from signal import *
 pthread_sigmask(SIG_BLOCK, [SIGINT]); print(flush=True); sigwait([SIGINT]); print(sigtimedwait([SIGINT], 1), flush=True); pause()"""

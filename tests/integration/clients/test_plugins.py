@@ -1,13 +1,11 @@
 """Installs the packages for pytest and vitest with pip and npm, and runs tests with them, over TLS and with a restricted key."""
 
-import http.server
 import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
-import threading
 
 import pytest
 
@@ -99,30 +97,17 @@ def test_the_branch_lasts_until_the_runner_is_killed(shop, runner, temp_dir):
         shop.check_branch_lasts_until_kill(process, lambda: os.killpg(process.pid, signal.SIGKILL))
 
 
-def test_a_lost_response_leaves_no_second_branch(api, shop, runner, temp_dir):
+def test_a_lost_response_leaves_no_second_branch(shop, runner, temp_dir):
     methods_to_lose = {"POST", "DELETE"}
 
-    class LossyProxy(http.server.BaseHTTPRequestHandler):
-        def forward(self):
-            connection = api.cluster.connect_to_api()
-            connection.request(self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))), dict(self.headers))
-            response = connection.getresponse()
-            if self.command not in methods_to_lose:
-                self.send_response_only(response.status)
-                self.end_headers()
-                self.wfile.write(response.read())
-            methods_to_lose.discard(self.command)
-            connection.close()
-
-        do_GET = do_POST = do_DELETE = forward
+    def delivers(method):
+        is_lost = method in methods_to_lose
+        methods_to_lose.discard(method)
+        return not is_lost
 
     runner.write(temp_dir, runner.guide_test())
-    with http.server.HTTPServer(("127.0.0.1", 0), LossyProxy) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            runner.run(temp_dir, shop.env | {"HELIUM_API_URL": f"http://127.0.0.1:{server.server_port}"})
-        finally:
-            server.shutdown()
+    with shop.api_proxy(delivers) as url:
+        runner.run(temp_dir, shop.env | {"HELIUM_API_URL": url})
     assert not methods_to_lose and not shop.branches(include_deleted=True)
 
 
