@@ -126,7 +126,7 @@ control::Catalog rewind_catalog(control::Catalog catalog, Lsn end_lsn) {
 std::string describe_outcome(const Recovery& recovery) {
   switch (recovery.kind) {
     case Recovery::Kind::kComplete: return "complete";
-    case Recovery::Kind::kUnwritten: return "has no changes of its own";
+    case Recovery::Kind::kUnwritten: return "is as it was when it was created or last restored";
     case Recovery::Kind::kContinued:
       return "later commits are lost" + (recovery.problem.empty() ? "" : ", because " + recovery.problem);
     case Recovery::Kind::kMovedBack: return "its branch point is lost, so it begins at the end of its parent";

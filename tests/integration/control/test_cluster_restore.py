@@ -27,6 +27,7 @@ from harness.machine_loss import cut_power, lose_machine, outcomes, restore_comm
 from harness.s3_fixtures import s3_options
 
 LOST = "later commits are lost"
+UNCHANGED = "is as it was when it was created or last restored"
 
 
 def files_in(directory):
@@ -184,7 +185,7 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     assert files_in(store) == objects and not cluster.repo.exists()
 
     restored = outcomes(cluster.helium(*restore, "--accept-loss"))
-    assert (restored["main"][1], restored["preview"][1]) == (LOST, "has no changes of its own")
+    assert (restored["main"][1], restored["preview"][1]) == (LOST, UNCHANGED)
     assert restored["main"][0] > before_the_mistake.replace("T", " ")
     cluster.configure(recovery_seconds=0)
     cluster.start()
@@ -217,6 +218,28 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     assert "helium cluster confirm" in cluster.helium("doctor") and not is_purged()
     cluster.helium("cluster", "confirm")
     wait_until(is_purged, 60, "the purge")
+
+
+@pytest.mark.long
+def test_a_branch_keeps_its_own_changes_and_their_undo_across_two_restores(make_cluster_of, temp_dir):
+    store = ["--object-store", str(temp_dir / "store")]
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=store)
+    restore = restore_command(cluster, store)
+    main = cluster.api.project()
+    main.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    inherited_xid = main.sql("INSERT INTO t VALUES (1) RETURNING pg_current_xact_id()::text")
+    dev = main.child(name="dev")
+    dev.sql("INSERT INTO t VALUES (2)")
+    merge = re.search(r"undo merge (\S+)'", cluster.helium("merge", "dev", "--into", "main", "--yes"))[1]
+    for outcome in LOST, UNCHANGED:
+        cluster.stop()
+        lose_machine(cluster, keeps_marker=True)
+        assert outcomes(cluster.helium(*restore, "--accept-loss"))["dev"][1] == outcome
+        cluster.start()
+    main.sql("INSERT INTO t VALUES (3)")
+    cluster.helium("undo", "merge", merge, "--yes")
+    assert [each.sql("SELECT array_agg(id ORDER BY id) FROM t") for each in (main, dev)] == [[1, 3], [1, 2]]
+    assert "committed before branch 'dev'" in cluster.expect_error("undo", "transaction", inherited_xid, "--branch", "dev", "--yes")
 
 
 @pytest.mark.long
@@ -350,7 +373,7 @@ def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_clus
     main.sql("INSERT INTO t VALUES (104)")
     lose_machine(cluster, surviving_safekeepers=["sk1", "sk2"], keeps_marker=True)
     restored = {name: outcome for name, (_, outcome) in outcomes(cluster.helium(*restore)).items()}
-    assert restored == {"main": "complete", "idle": "has no changes of its own"}
+    assert restored == {"main": "complete", "idle": UNCHANGED}
     cluster.helium("start")
     assert (main.value("SELECT count(*) FROM t"), cluster.endpoint("idle").value("SELECT count(*) FROM t")) == (104, 103)
 
@@ -393,7 +416,7 @@ def test_a_failing_store_delays_only_purges_and_the_restore_reports_what_it_lack
 
     output = cluster.helium(*restore, "--accept-loss")
     restored = {name: outcome for name, (_, outcome) in outcomes(output).items()}
-    assert restored == {"main": LOST, "doomed": "has no changes of its own",
+    assert restored == {"main": LOST, "doomed": UNCHANGED,
                         "ahead": "its branch point is lost, so it begins at the end of its parent"}
     assert timelines["unknown"] in output.split("helium timeline adopt")[1]
     cluster.start()

@@ -201,7 +201,7 @@ def test_a_lost_map_or_shard_is_found_and_repaired(make_cluster_of, temp_dir):
     project.wait_for_backup()
     cut_power(cluster)
     shutil.rmtree(project.store / "tenants" / shards[2] / "index" / unused)
-    assert outcomes(project.restore_after_loss())["unused"][1] == "has no changes of its own"
+    assert outcomes(project.restore_after_loss())["unused"][1] == "is as it was when it was created or last restored"
     lose_machine(cluster, keeps_marker=True)
     shutil.rmtree(project.store / "shards")
     assert "shard map" in project.failure(*project.restore, "--accept-loss")

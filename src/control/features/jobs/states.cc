@@ -10,6 +10,7 @@
 #include "common/base/timestamp.h"
 #include "control/clients/storage_api.h"
 #include "control/core/storage_errors.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::jobs {
 namespace {
@@ -152,7 +153,8 @@ Result<Transaction> find_transaction_to_undo(const state::Cluster& cluster, cons
     return fail(kInvalidRequest, fmt::format("transaction {} of branch '{}' {}", xid, branch.branch_name, reason));
   }
   // As for a diff, access to a branch does not grant access to the history of its parent.
-  if (transaction.after.lsn > branch.start_lsn) return transaction;
+  const state::TimelineConfig& first = state::first_timeline_of(*cluster.config.find_tenant(state.tenant), branch);
+  if (transaction.after.lsn > first.start_lsn) return transaction;
   return fail(kInvalidRequest, fmt::format("transaction {} committed before branch '{}' was created or restored", xid,
                                            branch.branch_name));
 }

@@ -50,7 +50,7 @@ struct Transaction {
 Result<Transaction> find_transaction(const state::Cluster& cluster, const State& state, uint64_t xid);
 
 // Like find_transaction(), but returns kInvalidRequest unless the transaction has committed on the state's own
-// timeline.
+// timeline, or on one that its branch had before a recovery.
 Result<Transaction> find_transaction_to_undo(const state::Cluster& cluster, const State& state, uint64_t xid);
 
 }  // namespace helium::jobs
