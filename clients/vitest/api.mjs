@@ -19,8 +19,10 @@ function pick(objects, kind, name) {
   let found = objects.filter((each) => each.id === name);
   if (found.length === 0) found = objects.filter((each) => !name || each.name === name);
   if (found.length === 1) return found[0];
+  const limit = 'A restricted key sees only its parent and the branches that were created with it. ';
   throw new Error(
     `the API key sees ${found.length ? 'more than one' : 'no'} ${kind}${name ? ` named '${name}'` : ''}. ` +
+      (kind === 'branch' && !found.length ? limit : '') +
       `Choose one with HELIUM_${kind.toUpperCase()}, or with the action's input.`,
   );
 }

@@ -46,7 +46,8 @@ def _pick(objects, kind, name):
     found = [each for each in objects if each["id"] == name] or [each for each in objects if name in ("", each["name"])]
     if len(found) == 1:
         return found[0]
-    raise HeliumError(f"the API key sees {'more than one' if found else 'no'} {kind}{name and f' named {name!r}'}. "
+    limit = "A restricted key sees only its parent and the branches that were created with it. " if kind == "branch" and not found else ""
+    raise HeliumError(f"the API key sees {'more than one' if found else 'no'} {kind}{name and f' named {name!r}'}. {limit}"
                       f"Choose one with HELIUM_{kind.upper()}.")
 
 

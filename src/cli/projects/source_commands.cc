@@ -79,8 +79,11 @@ Status check_source(const ApiClient& api) {
 Status add_source(const ApiClient& api) {
   const std::string& name = source_arguments.project_name;
   if (find_project(api, name))
-    return fail(ErrorCode::kExists, fmt::format("project '{}' already exists", name),
-                "A source needs a new project, so choose another name.");
+    return fail(
+        ErrorCode::kExists, fmt::format("project '{}' already exists", name),
+        fmt::format("If an earlier 'helium source add' has created it, run 'helium source status --project {}'. "
+                    "Otherwise choose another name, because a source needs a new project.",
+                    name));
   HELIUM_ASSIGN(json request, print_source_check(api, false));
   request["project"]["name"] = name;
   HELIUM_ASSIGN(json response, api.change("POST", "/sources", request));

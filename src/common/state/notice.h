@@ -18,8 +18,9 @@ inline thread_local const std::atomic<bool>* interruption = nullptr;
 
 // Long loops call this, and so does a plan. Errors: kCanceled.
 inline Status check_not_interrupted() {
-  return interruption != nullptr && *interruption ? fail(ErrorCode::kCanceled, "the command was interrupted")
-                                                  : Status();
+  if (interruption == nullptr || !*interruption) return {};
+  return fail(ErrorCode::kCanceled, "the command was interrupted",
+              "The steps that it has finished stay in effect, so look at the result before you repeat it.");
 }
 
 class WaitNotice {

@@ -79,7 +79,7 @@ Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std
                 fmt::format("there is no project '{}'; did you mean {}?", text, state::join_alternatives(similar)));
   return fail(ErrorCode::kInvalid,
               matches.empty()
-                  ? id.error().message + ", or the name of a project"
+                  ? fmt::format("there is no project '{}', and that is not a tenant id of 32 hex digits", text)
                   : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text),
               "Run 'helium project list' to see the names and IDs.");
 }

@@ -483,8 +483,8 @@ Result<StoreLocation> with_key_if_encrypted(StoreLocation location, const backup
   if (!is_encrypted && encryption == "off") return location;
   if (!is_encrypted)
     return fail(ErrorCode::kInvalid, fmt::format("the object store {} is not encrypted, or is empty", location.text),
-                "If your cluster's store was not encrypted, pass --store-encryption off. Otherwise this is the wrong "
-                "store, or someone has replaced its objects.");
+                "Check its address and its prefix. If your cluster's store was not encrypted, pass "
+                "--store-encryption off. If it was, someone may have replaced its objects.");
   HELIUM_ASSIGN(location.key_file, key_file_in_memory(format_wrapping_keys({key.wrapping_key()})));
   HELIUM_TRY(check_key_fits_store(stored, location.key_file, key));
   return location;

@@ -82,7 +82,7 @@ def test_the_test_of_the_guide_and_wrong_settings(shop, runner, temp_dir):
     runner.write(temp_dir, runner.guide_test())
     assert "1 passed" in runner.run(temp_dir, shop.env)
     for name, value, message in (("API_KEY", "", "HELIUM_API_KEY is not set"), ("API_URL", "http://192.0.2.1", "must begin with https"),
-                                 ("CA_FILE", "", "verify|self-signed"), ("BRANCH", "mai", "no branch named 'mai'"),
+                                 ("CA_FILE", "", "verify|self-signed"), ("BRANCH", "mai", "no branch named 'mai'. A restricted key sees only"),
                                  ("DATABASE", "x", "no database named 'x'")):
         output = runner.run(temp_dir, shop.env | {f"HELIUM_{name}": value}, status=1)
         assert re.search(f"Error: .*({message})", output) and shop.key.key not in output, output

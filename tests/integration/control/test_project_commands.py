@@ -105,6 +105,7 @@ def test_the_operators_commands_work_remotely_only_with_a_key_for_them(api, remo
     assert "only on the server" in operator.error("config", "set", "domain", "example.org")
     assert "--server-commands" in remote.error("config", "get")
     assert "did you mean 'shop'" in operator.error("timeline", "list", "--project", "shpo")
+    assert "there is no project 'nothing-like-it'" in operator.error("timeline", "list", "--project", "nothing-like-it")
     use("derived", key("POST", "/api_keys", {"key_name": "derived", "runs_server_commands": True})["key"])
     assert "--server-commands" in operator.error("tenant", "list")
 

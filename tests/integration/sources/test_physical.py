@@ -33,6 +33,7 @@ def test_a_source_is_checked_followed_branched_and_cut_over(own_api, servers):
         source.sql(statement)
 
     main = Followed(own_api, json.loads(cluster.helium("source", "add", source.url(), "--project", "shop", "--json")))
+    assert "helium source status --project shop" in cluster.expect_error("source", "add", source.url(), "--project", "shop")
     assert main.get()["protected"] and own_api("GET", main.project + "/endpoints")["endpoints"] == []
     assert "read-only" in own_api.send("POST", main.project + "/endpoints", {"endpoint": {"branch_id": main.id, "type": "read_write"}})[1]["message"]
     source.sql("DELETE FROM t WHERE n > 10")

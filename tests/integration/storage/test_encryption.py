@@ -130,6 +130,7 @@ def test_only_the_newest_cluster_key_restores_after_all_keys_were_rotated(encryp
     cluster.helium("store", "rewrite")
     assert cluster.keys()["projects"][0]["key_versions"] == [2]
 
+    assert "helium store keys" in cluster.expect_error("store", "list", "keys/")
     name = cluster.helium("store", "list", f"tenants/{tenant}/layers/").split()[0]
     printed = subprocess.check_output([cluster.bin / "helium", "store", "get", name, *cluster.restore[2:]], cwd="/")
     assert printed == encryption.decrypt_store(cluster.objects(), new_key)[name]

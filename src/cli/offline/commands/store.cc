@@ -36,6 +36,9 @@ Result<std::shared_ptr<ObjectStore>> open_store_to_read(const StoreReadArguments
 }
 
 Status list_objects(const StoreReadArguments& arguments) {
+  if (!arguments.name.empty() && (arguments.name + "/").starts_with(kDataKeyPrefix))
+    return fail(ErrorCode::kInvalid, "this command does not list the encryption keys",
+                "Run 'helium store keys' to see their versions, or list them with the object store's own tools.");
   HELIUM_ASSIGN(const auto store, open_store_to_read(arguments));
   HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store->list(arguments.name));
   json all = json::array();
@@ -116,7 +119,8 @@ void add_store_commands(CommandLine& line) {
   static bool as_json = false, rewrites = false;
   constexpr const char* kProjectHelp = "Name or id of the only project to change. Default: all projects.";
   const Command group = line.group("store", "Read the object store, move it, and rotate its encryption keys.");
-  add_store_read_options(add_command(group, "list", "Print the names of objects.", [] { return list_objects(read); })
+  add_store_read_options(add_command(group, "list", "Print the names of objects, except the encryption keys.",
+                                     [] { return list_objects(read); })
                              .option("prefix", read.name, "Beginning of the names, such as audit/.")
                              .json_flag(read.as_json),
                          read);

@@ -107,7 +107,8 @@ Result<StateObject> decode_state_object(const ClusterKey& key, const StateObject
                                  {checked.first(kHeaderSize), as_bytes(state_object_key(key.cluster_id, name))},
                                  checked.subspan(kHeaderSize), compressed))
     return fail(ErrorCode::kInvalid, "the key does not decrypt the object",
-                "Use the key that 'helium cluster key' printed for this cluster.");
+                "Use the key that 'helium cluster key' printed for this cluster. If a rotation of that key was not "
+                "finished, try both the previous key and the new one.");
   object.text.resize(text_size);
   if (ZSTD_decompress(object.text.data(), text_size, compressed.data(), compressed.size()) != text_size)
     return fail(ErrorCode::kCorrupt, "the object's text cannot be decompressed");
