@@ -1,6 +1,9 @@
 #include "node/daemons/front.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 
 #include "common/base/output.h"
 #include "common/http/socket_address.h"
@@ -80,6 +83,15 @@ Daemon node_agent_daemon(const state::ClusterDir& cluster) {
 }
 
 bool is_node_started(const state::ClusterDir& cluster) { return find_daemon(node_agent_daemon(cluster)).has_value(); }
+
+bool is_being_deleted(const state::ClusterDir& cluster) {
+  const auto is_gone = [](const std::filesystem::path& file) {
+    return ::access(file.c_str(), F_OK) != 0 && errno == ENOENT;
+  };
+  if (!is_gone(cluster.dir() / "control.db")) return false;
+  const Daemon agent = node_agent_daemon(cluster);
+  return is_gone(agent.files.pid_file) && !was_stopped_by_command(agent);
+}
 
 Daemon relay_daemon(const state::ClusterDir& cluster) {
   const HostPort address = relay_address(*cluster.config.find_node(cluster.config.own_node));

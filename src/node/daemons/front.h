@@ -14,6 +14,9 @@ HostPort node_agent_address(const state::ClusterDir& cluster, const state::NodeC
 Daemon node_agent_daemon(const state::ClusterDir& cluster);
 // Returns true if helium_node is running. A pid file would not do, because a backup or a power loss leaves one.
 bool is_node_started(const state::ClusterDir& cluster);
+// Returns true if both control.db and the pid file of helium_node are gone, although no command has stopped it. A
+// DirWatch can miss such a deletion, because `rm -r` leaves a directory in which a process has just created a file.
+bool is_being_deleted(const state::ClusterDir& cluster);
 
 // Returns the daemons that the roles of this machine call for. The storage daemons come first.
 std::vector<Daemon> all_daemons(const state::ClusterDir& cluster);

@@ -59,23 +59,16 @@ std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesys
   return running;
 }
 
-// Returns true if both control.db and this process's pid file are gone. A node outlasts the loss of either one.
-bool is_being_deleted(const state::ClusterDir& cluster) {
-  const auto is_gone = [](const std::filesystem::path& file) {
-    return ::access(file.c_str(), F_OK) != 0 && errno == ENOENT;
-  };
-  return is_gone(cluster.dir() / "control.db") && is_gone(node::node_agent_daemon(cluster).files.pid_file);
-}
-
-// `rm -r` fails to remove a directory in which a daemon has just created a file, so a DirWatch does not notice that
-// deletion. No command could stop the daemons afterwards.
-[[noreturn]] void exit_with_all_daemons(const state::ClusterDir& cluster) {
-  log::error("exiting with all daemons because the cluster's directory is being deleted",
+// Kills the daemons and the endpoints, because no command can stop them without control.db.
+[[noreturn]] void exit_with_all_processes(const state::ClusterDir& cluster) {
+  log::error("ending all processes because the cluster's directory is being deleted",
              {{"folder", cluster.dir().string()}});
   for (const node::Daemon& daemon : configured_daemons(cluster)) {
     if (daemon.id == node::kNodeAgentId) continue;
     if (const std::optional<pid_t> pid = node::find_daemon(daemon)) ::kill(*pid, SIGKILL);
   }
+  for (const std::string& name : entry_names(cluster.endpoints_dir()))
+    process::signal_daemon(cluster.endpoint_files(name).pid_file, SIGKILL);
   std::_Exit(EXIT_FAILURE);
 }
 
@@ -127,7 +120,7 @@ void Supervisor::watch(const std::string& name, std::function<Status()> check) {
 }
 
 void Supervisor::reconcile() {
-  if (is_being_deleted(cluster_)) exit_with_all_daemons(cluster_);
+  if (node::is_being_deleted(cluster_)) exit_with_all_processes(cluster_);
   // Find the processes first. The configuration that is read afterwards then includes each one that was just added.
   const std::map<std::filesystem::path, pid_t> storage = find_storage_processes(cluster_.dir());
   std::map<std::filesystem::path, pid_t> unwanted = storage;

@@ -49,7 +49,7 @@ class Supervisor {
   };
 
   // Starts the daemons that are missing, and stops those that the node should no longer run. If the cluster's
-  // directory is being deleted, it kills all daemons and ends this process.
+  // directory is being deleted, it kills the daemons and the endpoints, and ends this process.
   void reconcile();
   // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
   void watch(const std::string& name, std::function<Status()> check);

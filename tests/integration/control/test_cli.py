@@ -304,13 +304,21 @@ def test_processes_end_when_their_directory_is_deleted(cluster):
     cluster.create_tenant()
 
 
-def test_daemons_end_when_the_deletion_of_their_directory_is_incomplete(make_cluster_of):
+def test_processes_end_when_the_deletion_of_their_directory_is_incomplete(make_cluster_of):
     """`rm -r` leaves the files that daemons have created meanwhile, and with them the directories."""
     cluster = make_cluster_of(ControlPlaneCluster)
-    for name in ("node.pid", "storage_broker.pid", "control.db"):
-        (cluster.repo / name).unlink()
     cluster.expect_log("directory is being deleted", "which stores the tenants")
-    wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
+    cluster.api.project().sql("SELECT 1")
+    command = [cluster.bin / "helium", "service", "run"]
+    with subprocess.Popen(command, env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)}, stdout=subprocess.PIPE, text=True) as service:
+        try:
+            assert "Helium runs\n" in service.stdout
+            for name in ("control.db", "storage_broker.pid", "node.pid"):
+                (cluster.repo / name).unlink()
+            wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
+            assert service.wait(60) == 1
+        finally:
+            service.kill()
     assert "delete the rest" in cluster.expect_error("stop")
 
 
