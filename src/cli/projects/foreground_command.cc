@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
+#include <tuple>
 
 #include "common/process/spawn.h"
 
@@ -18,18 +19,30 @@ namespace {
 
 constexpr int kForwardedSignals[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
-std::atomic<pid_t> foreground_pid = 0;  // It is 0 before the command starts, and -1 after it has ended.
-std::atomic<int> signal_before_start = 0;
+std::atomic<pid_t> foreground_pid = 0;     // It is 0 before the command starts, and -1 after it has ended.
+std::atomic<int> signal_before_start = 0;  // The first one.
+
+constexpr unsigned kCleanupSeconds = 10;
+
+// Ends a wait for a server that does not respond. It is called in a signal handler.
+void limit_cleanup() {
+  std::signal(SIGALRM, [](int) { exit_if_signaled_before_command(); });
+  ::alarm(kCleanupSeconds);
+  constexpr std::string_view kNotice = "Stopping. This takes up to 10 seconds.\n";
+  std::ignore = ::write(STDERR_FILENO, kNotice.data(), kNotice.size());
+}
 
 void forward_to_foreground(int number, siginfo_t* info, void*) {
   const int saved_errno = errno;
   // A terminal signals the whole process group, except that only the leader of the session gets the hangup.
   const bool has_reached_command = info->si_code == SI_KERNEL && (number != SIGHUP || ::getsid(0) != ::getpid());
   const pid_t pid = foreground_pid;
-  const bool is_stopping = pid < 0 || (pid == 0 && signal_before_start.exchange(number) != 0);
+  int none = 0;
+  const bool is_first_before_start = pid == 0 && signal_before_start.compare_exchange_strong(none, number);
+  if (is_first_before_start) limit_cleanup();
   if (pid > 0 && !has_reached_command && info->si_pid != pid) ::kill(pid, number);
   // Supervisors often send a signal twice, which must not interrupt the caller's cleanup. Another Ctrl-C does.
-  if (is_stopping && number == SIGINT && has_reached_command) {
+  if (pid <= 0 && !is_first_before_start && number == SIGINT && has_reached_command) {
     std::signal(number, SIG_DFL);
     std::raise(number);
   }
@@ -60,10 +73,7 @@ void catch_signals_for_command() {
 }
 
 Result<int> run_in_foreground(const std::vector<std::string>& words, const std::vector<std::string>& variables) {
-  if (const int number = signal_before_start) {
-    foreground_pid = -1;
-    return W_EXITCODE(0, number);
-  }
+  if (signal_before_start != 0) return fail(ErrorCode::kCanceled, "a signal arrived before the command started");
   process::SpawnOptions options;
   // env searches PATH, and has the shell's exit statuses for a command that cannot run.
   options.argv = {"/usr/bin/env", "--"};
@@ -86,6 +96,10 @@ Result<int> run_in_foreground(const std::vector<std::string>& words, const std::
   int status = 0;
   if (::waitpid(pid, &status, 0) != pid) return fail_errno("could not wait for the command", errno);
   return status;
+}
+
+void exit_if_signaled_before_command() {
+  if (foreground_pid == 0 && signal_before_start != 0) exit_with_wait_status(W_EXITCODE(0, signal_before_start));
 }
 
 void exit_with_wait_status(int wait_status) {

@@ -14,14 +14,15 @@ namespace helium::cli {
 // The umask with which `helium` was started. main() replaces it with a stricter one.
 inline mode_t inherited_umask = 0022;
 
-// From now on, the usual stop signals no longer end this process, except for a second Ctrl-C. Call it before
-// run_in_foreground(), and before you create anything that needs a cleanup.
+// Call this before run_in_foreground(), and before you create anything that needs a cleanup. A stop signal that arrives
+// before the command starts then leaves 10 seconds for that cleanup, unless it is a second Ctrl-C.
 void catch_signals_for_command();
+// Ends this process with such a signal, if one has arrived. It is async-signal-safe.
+void exit_if_signaled_before_command();
 
 // Runs the command `words`, which is searched in PATH, and returns its status from waitpid(). `variables` has
 // "NAME=value" entries for its environment. The command gets the signals that other processes send to this one, and is
-// killed if this process dies. If a signal has arrived already, the command is not started, and the status is that of a
-// death by that signal. Errors: those of process::spawn().
+// killed if this process dies. Errors: kCanceled if a signal has arrived already, and those of process::spawn().
 Result<int> run_in_foreground(const std::vector<std::string>& words, const std::vector<std::string>& variables);
 
 // Ends this process with the exit status or the signal in `wait_status`. A shell stops a loop after Ctrl-C only if its

@@ -68,9 +68,11 @@ void delete_temporary_branch(const ProjectClient& project, const json& branch, u
 Status run_on_temporary_branch(const ProjectClient& project, const BranchRunArguments& arguments) {
   HELIUM_ASSIGN(const uint64_t ttl_seconds, parse_duration(arguments.ttl));
   catch_signals_for_command();
-  HELIUM_ASSIGN(const json branch, create_temporary_branch(project, arguments, ttl_seconds));
-  const Result<int> wait_status = run_while_renewing(project, branch, arguments, ttl_seconds);
-  delete_temporary_branch(project, branch, ttl_seconds);
+  const Result<json> branch = create_temporary_branch(project, arguments, ttl_seconds);
+  const Result<int> wait_status =
+      branch ? run_while_renewing(project, *branch, arguments, ttl_seconds) : fail(branch.error());
+  if (branch) delete_temporary_branch(project, *branch, ttl_seconds);
+  exit_if_signaled_before_command();
   HELIUM_TRY(wait_status);
   exit_with_wait_status(*wait_status);
 }

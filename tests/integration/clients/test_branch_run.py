@@ -1,5 +1,6 @@
 """Tests the commands for scripts, `branch run` and `branch create --if-not-exists` or `--replace`, and the children of expiring branches."""
 
+import contextlib
 import os
 import pty
 import signal
@@ -72,6 +73,25 @@ def test_a_signal_during_the_creation_deletes_the_branch_and_starts_no_command(s
         with process:
             assert process.wait(60) == -signal.SIGTERM
     assert not shop.branches(include_deleted=True) and not (temp_dir / "started").exists()
+
+
+@pytest.mark.long
+def test_a_signal_ends_a_creation_that_hangs(shop):
+    def delivers(method):
+        if method == "POST":
+            process.terminate()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                statuses.append(process.wait(60))
+        return method != "POST"
+
+    statuses = []
+    with shop.api_proxy(delivers) as url:
+        call(shop.env, "helium", "context", "add", "ci", url, check=True)
+        process = start(shop.env, *RUN, "--", "true")
+        with process:
+            process.wait(120)
+    assert statuses == [-signal.SIGTERM]
+    assert [bool(each["expires_at"]) for each in shop.branches().values()] == [True]
 
 
 @pytest.mark.long
