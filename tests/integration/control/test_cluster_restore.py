@@ -226,9 +226,13 @@ def test_a_branch_keeps_its_own_changes_and_their_undo_across_two_restores(make_
     cluster = make_cluster_of(ControlPlaneCluster, init_options=store)
     restore = restore_command(cluster, store)
     main = cluster.api.project()
-    main.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    main.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id serial PRIMARY KEY)")
+    many_commits = "DO 'BEGIN FOR i IN 1..300 LOOP INSERT INTO other SELECT FROM generate_series(1, 100); COMMIT; END LOOP; END'"
+    main.sql(many_commits)
     inherited_xid = main.sql("INSERT INTO t VALUES (1) RETURNING pg_current_xact_id()::text")
-    dev = main.child(name="dev")
+    dev, trial = main.child(name="dev"), main.child(name="trial")
+    trial.sql("DELETE FROM t")  # A search finds this row only if it looks at the branch point.
+    trial.sql(many_commits)
     dev.sql("INSERT INTO t VALUES (2)")
     merge = re.search(r"undo merge (\S+)'", cluster.helium("merge", "dev", "--into", "main", "--yes"))[1]
     for outcome in LOST, UNCHANGED:
@@ -236,6 +240,7 @@ def test_a_branch_keeps_its_own_changes_and_their_undo_across_two_restores(make_
         lose_machine(cluster, keeps_marker=True)
         assert outcomes(cluster.helium(*restore, "--accept-loss"))["dev"][1] == outcome
         cluster.start()
+    assert len(json.loads(cluster.helium("row-history", "t", "id=1", "--branch", "trial", "--json"))["versions"]) == 2
     main.sql("INSERT INTO t VALUES (3)")
     cluster.helium("undo", "merge", merge, "--yes")
     assert [each.sql("SELECT array_agg(id ORDER BY id) FROM t") for each in (main, dev)] == [[1, 3], [1, 2]]

@@ -7,6 +7,7 @@
 #include "control/features/jobs/row_versions.h"
 #include "control/features/jobs/states.h"
 #include "control/store/documents.h"
+#include "control/store/history_timelines.h"
 
 namespace helium::jobs {
 namespace {
@@ -160,7 +161,8 @@ Result<json> list_versions(Job& job, const RowHistoryRequest& request, Lsn branc
 Result<JobRecord> start_row_history(control::Engine& engine, const state::Cluster& cluster,
                                     const RowHistoryRequest& request) {
   const State& newest = request.newest.state;
-  const Lsn branch_start = cluster.config.find_timeline({newest.tenant, newest.timeline})->start_lsn;
+  const state::TenantConfig& tenant = *cluster.config.find_tenant(newest.tenant);
+  const Lsn branch_start = state::first_timeline_of(tenant, *tenant.find_timeline(newest.timeline)).start_lsn;
   return start_job(engine,
                    {.tenant = request.newest.state.tenant,
                     .kind = kRowHistoryKind,
