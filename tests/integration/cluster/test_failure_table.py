@@ -153,7 +153,8 @@ def test_every_connection_between_nodes_with_all_roles_is_encrypted(cluster):
             ViaProxy(branch, host).sql(f"CREATE TABLE marked_{host.name} AS SELECT '{marker}' AS m FROM generate_series(1, 2000)")
             for other in cluster.hosts.values():
                 assert ViaProxy(branch, other).sql(f"SELECT min(m) FROM marked_{host.name}") == marker
-        remote = next(each for each in branches if cluster.host_of_endpoint(each) not in (cluster.leader(), host_of_pageserver(cluster)))
+        remote, far = branches[-1], next(each for each in cluster.hosts.values() if each not in (cluster.leader(), host_of_pageserver(cluster)))
+        cluster.helium("endpoint", "move", remote.endpoint_id, far.name)
         cluster.api("POST", remote.endpoint + "/restart")
         cluster.api("POST", remote.path + "/roles", {"role": {"name": marker}})
     sizes = {name: sum(len(stream) for key, stream in streams.items() if port.to_bytes(2) in (key[8:10], key[10:12])) for name, port in PORTS.items()}
