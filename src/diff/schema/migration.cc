@@ -33,7 +33,10 @@ Migration Migrator::run() && {
   for (ObjectId id = 0; id < b_.size(); ++id) {
     order.push_back(id);
     exists_[id] = !is_new(id);
-    if (b_[id].kind == Kind::kEnum && !is_new(id)) add_enum_values(id);
+    if (b_[id].kind != Kind::kEnum || is_new(id)) continue;
+    add_enum_values(id);
+    if (converts_renamed_label(matching_.to_a[id]))
+      report(b_, id, "it cannot tell whether a value was renamed before or after a column of that type was converted");
   }
   std::ranges::stable_sort(order, {}, [&](ObjectId id) { return std::pair(b_[id].kind, b_[id].number); });
 
@@ -142,12 +145,34 @@ bool Migrator::reuses_label(ObjectId enum_type) const {
   });
 }
 
+// Returns whether one of the enum's values is renamed, and something that contains its values gets another type. The
+// catalogs do not tell whether the converted values have the old label or the new one.
+bool Migrator::converts_renamed_label(ObjectId enum_type) const {
+  const auto is_matched = [&](ObjectId id) { return original_.matching.to_b[id] != kNone; };
+  if (std::ranges::none_of(a_index_.parts[enum_type],
+                           [&](ObjectId value) { return is_matched(value) && original_.is_renamed(value); }))
+    return false;
+  std::vector<ObjectId> types{enum_type};
+  for (size_t i = 0; i < types.size(); ++i) {
+    for (const ObjectId user : a_index_.dependents[types[i]]) {
+      const Kind kind = a_[user].kind;
+      const ObjectId container = kind == Kind::kColumn ? a_[user].parent : user;
+      if ((kind != Kind::kColumn && kind != Kind::kDomain && kind != Kind::kOther) || is_view(a_[container].kind))
+        continue;
+      if (is_matched(user) && has_changed(user, "type")) return true;
+      if (std::ranges::find(types, container) == types.end()) types.push_back(container);
+    }
+  }
+  return false;
+}
+
 bool Migrator::needs_replacing(ObjectId id) const {
   const Object &before = a_[id], &after = b_[matching_.to_b[id]];
   const auto changed = [&](auto... properties) { return (has_changed(id, properties) || ...); };
   switch (before.kind) {
     case Kind::kEnum:
-      return is_reordered(original_, a_index_, id) || (options_.has_only_known_rows && reuses_label(id)) ||
+      return is_reordered(original_, a_index_, id) ||
+             (options_.has_only_known_rows && (reuses_label(id) || converts_renamed_label(id))) ||
              std::ranges::any_of(a_index_.parts[id], [&](ObjectId value) { return matching_.to_b[value] == kNone; });
     case Kind::kDomain: return changed("type", "collation");
     case Kind::kComposite: {

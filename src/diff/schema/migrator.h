@@ -24,6 +24,7 @@ class Migrator {
   void decide();
   bool needs_replacing(ObjectId id) const;
   bool reuses_label(ObjectId enum_type) const;
+  bool converts_renamed_label(ObjectId enum_type) const;
   void remove(ObjectId id);
   void remove_dependent(ObjectId id, ObjectId needed);
   void retype(ObjectId column);

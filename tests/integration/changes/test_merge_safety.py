@@ -125,6 +125,15 @@ def test_a_new_column_an_index_and_renames_do_not_stop_a_merge_and_the_schema_ca
         ("settled", '{"still open"}'), ("still open", '{"still open",NULL}'), ("still open", "{settled}")]
 
 
+def test_a_renamed_label_stops_a_merge_that_converts_a_column_of_its_type(fork):
+    migration = "ALTER TABLE invoice ALTER state TYPE text; ALTER TYPE state RENAME VALUE 'new' TO 'open';"
+    f = fork("CREATE TYPE state AS ENUM ('new'); CREATE TABLE invoice (id int PRIMARY KEY, state state); INSERT INTO invoice VALUES (1, 'new')")
+    f.change(migration, "SELECT")
+    assert "renamed before or after" in f.blocked("unsupported")["message"]
+    f.merge(**f.migration(migration))
+    assert f.target.sql("TABLE invoice") == [(1, "new")]
+
+
 def test_equal_changes_conflict_unless_a_rule_decides(fork):
     f = fork("""CREATE TABLE stock (id int PRIMARY KEY, pieces int, seen date, state text, a int, b int);
                 INSERT INTO stock VALUES (1, 5, '2026-01-01', 'new', 0, 0)""")

@@ -163,6 +163,20 @@ def test_the_script_of_a_diff_finds_the_operators_of_extensions_on_a_branch(api)
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("statements", ["{retype}; {rename}", "{rename}; {retype}"])
+def test_a_script_keeps_the_labels_that_a_column_had_at_its_conversion(production, statements):
+    production.both("""CREATE TYPE s AS ENUM ('active'); CREATE DOMAIN d AS s; CREATE TABLE t (id int PRIMARY KEY, a s[], b d);
+                       INSERT INTO t VALUES (1, '{active}', 'active'); CREATE TABLE kept AS SELECT 'active'::s""")
+    child = production.branch.child(name="dev")
+    child.sql(statements.format(retype="ALTER TABLE t ALTER a TYPE text, ALTER b TYPE text", rename="ALTER TYPE s RENAME VALUE 'active' TO 'legacy'"))
+    command = ("diff", "dev", "--sql", "--project", child.project_id)
+    assert "renamed before or after" in child.api.cluster.run(*command, "--schema-only", check=False).stdout
+    production.sql(child.api.cluster.helium(*command))
+    query = "SELECT (t, kept)::text FROM t, kept"
+    assert production.sql(query) == child.sql(query)
+
+
+@pytest.mark.long
 def test_a_script_without_rows_does_what_the_migration_did_or_fails(production):
     production.both("CREATE TYPE s AS ENUM ('active'); CREATE TABLE t (s s); INSERT INTO t VALUES ('active')")
     child = production.branch.child(name="dev")
