@@ -22,14 +22,15 @@ constexpr int kForwardedSignals[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, 
 std::atomic<pid_t> foreground_pid = 0;     // It is 0 before the command starts, and -1 after it has ended.
 std::atomic<int> signal_before_start = 0;  // The first one.
 
+// The notice repeats the number, because a signal handler must not format text.
 constexpr unsigned kCleanupSeconds = 10;
+constexpr std::string_view kCleanupNotice = "Stopping. This takes up to 10 seconds.\n";
 
 // Ends a wait for a server that does not respond. It is called in a signal handler.
 void limit_cleanup() {
   std::signal(SIGALRM, [](int) { exit_if_signaled_before_command(); });
   ::alarm(kCleanupSeconds);
-  constexpr std::string_view kNotice = "Stopping. This takes up to 10 seconds.\n";
-  std::ignore = ::write(STDERR_FILENO, kNotice.data(), kNotice.size());
+  std::ignore = ::write(STDERR_FILENO, kCleanupNotice.data(), kCleanupNotice.size());
 }
 
 void forward_to_foreground(int number, siginfo_t* info, void*) {

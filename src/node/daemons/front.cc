@@ -84,7 +84,7 @@ Daemon node_agent_daemon(const state::ClusterDir& cluster) {
 
 bool is_node_started(const state::ClusterDir& cluster) { return find_daemon(node_agent_daemon(cluster)).has_value(); }
 
-bool is_being_deleted(const state::ClusterDir& cluster) {
+bool is_cluster_dir_being_deleted(const state::ClusterDir& cluster) {
   const auto is_gone = [](const std::filesystem::path& file) {
     return ::access(file.c_str(), F_OK) != 0 && errno == ENOENT;
   };

@@ -16,7 +16,7 @@ Daemon node_agent_daemon(const state::ClusterDir& cluster);
 bool is_node_started(const state::ClusterDir& cluster);
 // Returns true if both control.db and the pid file of helium_node are gone, although no command has stopped it. A
 // DirWatch can miss such a deletion, because `rm -r` leaves a directory in which a process has just created a file.
-bool is_being_deleted(const state::ClusterDir& cluster);
+bool is_cluster_dir_being_deleted(const state::ClusterDir& cluster);
 
 // Returns the daemons that the roles of this machine call for. The storage daemons come first.
 std::vector<Daemon> all_daemons(const state::ClusterDir& cluster);

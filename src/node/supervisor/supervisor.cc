@@ -120,7 +120,7 @@ void Supervisor::watch(const std::string& name, std::function<Status()> check) {
 }
 
 void Supervisor::reconcile() {
-  if (node::is_being_deleted(cluster_)) exit_with_all_processes(cluster_);
+  if (node::is_cluster_dir_being_deleted(cluster_)) exit_with_all_processes(cluster_);
   // Find the processes first. The configuration that is read afterwards then includes each one that was just added.
   const std::map<std::filesystem::path, pid_t> storage = find_storage_processes(cluster_.dir());
   std::map<std::filesystem::path, pid_t> unwanted = storage;

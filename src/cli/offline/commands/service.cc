@@ -52,7 +52,7 @@ Status supervise(const state::Cluster& cluster) {
   while (wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0) {
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }
-    if (node::is_being_deleted(cluster))
+    if (node::is_cluster_dir_being_deleted(cluster))
       return fail(ErrorCode::kNotFound, fmt::format("'{}' is being deleted", cluster.display_path()));
     last = switch_to_upgraded_program();
     keep_first_error(last, restart_node_agent(watch));
