@@ -128,7 +128,7 @@ std::string describe_outcome(const Recovery& recovery) {
     case Recovery::Kind::kComplete: return "complete";
     case Recovery::Kind::kUnwritten: return "is as it was when it was created or last restored";
     case Recovery::Kind::kContinued:
-      return "later commits are lost" + (recovery.problem.empty() ? "" : ", because " + recovery.problem);
+      return "any later commits are lost" + (recovery.problem.empty() ? "" : ", because " + recovery.problem);
     case Recovery::Kind::kMovedBack: return "its branch point is lost, so it begins at the end of its parent";
     case Recovery::Kind::kNotCreated: return "will be created";
     case Recovery::Kind::kDamaged: return "NOT RESTORED: " + recovery.problem;

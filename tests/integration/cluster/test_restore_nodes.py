@@ -247,7 +247,7 @@ def test_a_restore_gives_up_a_silent_node_and_ends_a_first_node_that_was_paused(
     c.crash()
     assert "nodes that do not run (a and c)" in cluster.refused_restore(d, "--address", "d").replace("a, c", "a and c")
     output = cluster.restore(d, "--address", "d", "--accept-loss").stdout
-    assert "later commits are lost" in output and "Node 'e' now follows" in output, output
+    assert "any later commits are lost" in output and "Node 'e' now follows" in output, output
     cluster.continue_on(d, branch)
     assert branch.sql("SELECT count(*) FROM t") == 1000
 

@@ -26,7 +26,7 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import cut_power, lose_machine, outcomes, restore_command, state_backup, wait_for_state_upload
 from harness.s3_fixtures import s3_options
 
-LOST = "later commits are lost"
+LOST = "any later commits are lost"
 UNCHANGED = "is as it was when it was created or last restored"
 
 

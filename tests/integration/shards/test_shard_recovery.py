@@ -110,7 +110,7 @@ def test_a_restore_ends_where_the_slowest_shard_does(make_cluster_of, temp_dir, 
     late = stop_with_different_ends(project, slow_number)
     assert "branch point is lost" in outcomes(project.cluster.helium(*project.restore, "--dry-run"))["late"][1]
     restored = outcomes(project.restore_after_loss())
-    assert restored["main"][1] == "later commits are lost" and "branch point is lost" in restored["late"][1]
+    assert restored["main"][1] == "any later commits are lost" and "branch point is lost" in restored["late"][1]
     assert_continues_from(project.main, 2)
     assert_continues_from(late, 2)
 
