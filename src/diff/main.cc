@@ -18,7 +18,7 @@
 #include "diff/merge/sequences.h"
 #include "diff/row_read/row_job.h"
 #include "diff/rows/diff_job.h"
-#include "diff/schema/sql_script.h"
+#include "diff/schema/script/sql_script.h"
 #include "common/base/text/json.h"
 
 namespace helium::diff {

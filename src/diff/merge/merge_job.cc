@@ -281,6 +281,7 @@ Status MergeAttempt::run_own_migration() {
 schema::MigrationOptions MergeAttempt::migration_options() const {
   schema::MigrationOptions options;
   if (!input_.merges_rows) return options;
+  options.writes_changed_rows = true;
   for (const schema::ObjectId column : moves_.converted_columns)
     if (schema_->merged_object(column) != schema::kNone) options.changed_columns.insert(schema_->merged_object(column));
   // The rows that the source removed from a new partition, or from a default one, would keep it from being attached.
@@ -329,6 +330,7 @@ Status MergeAttempt::plan_schema() {
 Status MergeAttempt::check_changes() {
   activity_ = "check whether a migration has missed rows";
   if (input_.bug != MergeBug::kSkipsUncompared) check_compared_contents(input_, summary_, *schema_, outcome_);
+  check_ambiguous_text(input_, summary_, *schema_, outcome_);
   if (input_.is_undo && !summary_.table_filters.empty()) name_dependents(summary_, *schema_, outcome_);
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});

@@ -82,6 +82,10 @@ bool is_part(Kind kind) {
          kind == kTrigger || kind == kRule || kind == kPolicy || kind == kPublicationMember;
 }
 
+bool is_table_column(const Catalog& catalog, ObjectId id) {
+  return catalog[id].kind == Kind::kColumn && catalog[catalog[id].parent].kind == Kind::kTable;
+}
+
 bool is_foreign_key(const Object& object) { return object.kind == Kind::kConstraint && object.detail("type") == "f"; }
 
 bool is_inherited(const Object& object) {

@@ -130,6 +130,7 @@ struct CatalogIndex {
 bool is_part(Kind kind);
 inline bool is_routine(Kind kind) { return kind == Kind::kFunction || kind == Kind::kProcedure; }
 inline bool is_view(Kind kind) { return kind == Kind::kView || kind == Kind::kMaterializedView; }
+bool is_table_column(const Catalog& catalog, ObjectId id);
 bool is_foreign_key(const Object& object);
 // Returns whether the object is a column, an index or a constraint that follows one of a parent table.
 bool is_inherited(const Object& object);

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "diff/schema/migrator.h"
 
@@ -33,10 +34,7 @@ Migration Migrator::run() && {
   for (ObjectId id = 0; id < b_.size(); ++id) {
     order.push_back(id);
     exists_[id] = !is_new(id);
-    if (b_[id].kind != Kind::kEnum || is_new(id)) continue;
-    add_enum_values(id);
-    if (converts_renamed_label(matching_.to_a[id]))
-      report(b_, id, "it cannot tell whether a value was renamed before or after a column of that type was converted");
+    if (b_[id].kind == Kind::kEnum && !is_new(id)) add_enum_values(id);
   }
   std::ranges::stable_sort(order, {}, [&](ObjectId id) { return std::pair(b_[id].kind, b_[id].number); });
 
@@ -89,6 +87,11 @@ void Migrator::decide() {
       retype(id);
     }
   }
+  // A replaced type makes the script convert more columns.
+  const std::vector<TextChange> text_changes = find_text_changes(original_);
+  for (bool again = true; std::exchange(again, false);)
+    for (const TextChange& change : text_changes) again |= protect_values(change);
+  check_columns_of_names();
   for (ObjectId id = 0; id < a_.size(); ++id) {
     if (a_[id].kind != Kind::kTable || removed_[id]) continue;
     const std::vector<ObjectId> columns = b_index_.parts_of(matching_.to_b[id], Kind::kColumn);
@@ -113,13 +116,21 @@ void Migrator::choose_text_columns() {
     return column;
   };
   const auto needs_its_type = [&](ObjectId other) { return b_[other].has("identity") || b_[other].has("generated"); };
-  std::set<ObjectId> chosen;
-  for (const ObjectId changed : options_.changed_columns) {
-    const ObjectId id = topmost(changed);
-    if (!is_new(id) && retyped_[matching_.to_a[id]] && b_[id].get("type") != "text" && !b_[id].has("generated") &&
-        std::ranges::none_of(b_index_.linked[id], needs_its_type) &&
-        std::ranges::none_of(b_index_.dependents[id], needs_its_type))
+  std::set<ObjectId> candidates, chosen;
+  for (const ObjectId id : options_.changed_columns)
+    if (b_[id].get("type") != "text") candidates.insert(topmost(id));
+  // Such a column may have rows that need no write, because their text is the same in B. A cast would change them.
+  for (ObjectId id = 0; id < b_.size() && options_.writes_changed_rows; ++id)
+    if (!is_new(id) && retyped_[matching_.to_a[id]] && cast_can_change_text(id)) candidates.insert(topmost(id));
+  for (const ObjectId id : candidates) {
+    if (is_new(id) || !retyped_[matching_.to_a[id]] || b_[id].has("generated")) continue;
+    if (std::ranges::none_of(b_index_.linked[id], needs_its_type) &&
+        std::ranges::none_of(b_index_.dependents[id], needs_its_type)) {
       chosen.insert(id);
+    } else if (cast_can_change_text(id) ||
+               !converts_by_assignment(a_[matching_.to_a[id]].get("type"), b_[id].get("type"))) {
+      report(b_, id, "a cast may not give it the source's values, and a generated column depends on it");
+    }
   }
   for (ObjectId id = 0; id < b_.size() && !chosen.empty(); ++id)
     if (b_[id].kind == Kind::kColumn && !is_new(id) && chosen.contains(topmost(id))) result_.text_columns.insert(id);
@@ -138,32 +149,45 @@ bool Migrator::is_detached(ObjectId table) const {
 // Returns whether PostgreSQL changes this column, index or constraint together with the one of the parent table.
 bool Migrator::follows_parent(ObjectId id) const { return is_inherited(a_[id]) && !is_detached(a_[id].parent); }
 
-bool Migrator::reuses_label(ObjectId enum_type) const {
-  return std::ranges::any_of(b_index_.parts[original_.matching.to_b[enum_type]], [&](ObjectId value) {
-    const ObjectId old = a_index_.find_part(enum_type, Kind::kEnumValue, b_[value].name);
-    return old != kNone && old != original_.matching.to_a[value];
-  });
+// Handles a change of a type that could give the rows other values than they have in B. If the rows are known, it
+// replaces the type, so that each value keeps its text. Otherwise it reports a converted column. Returns whether it
+// replaced the type.
+bool Migrator::protect_values(const TextChange& change) {
+  if (change.cause == TextChange::Cause::kName || removed_[change.object]) return false;
+  bool is_stored = false;
+  ObjectId converted = kNone;
+  for (const ObjectId id : find_containers_in_a(a_index_, change)) {
+    if (!is_table_column(a_, id) || removed_[id]) continue;
+    is_stored = true;
+    if (retyped_[id]) converted = id;
+  }
+  // A label can also be a constant in a definition.
+  const bool hides_changes = change.is_ambiguous && (is_stored || change.kind == Kind::kEnum);
+  const bool can_replace = change.kind == Kind::kEnum || change.kind == Kind::kComposite;
+  if (options_.has_only_known_rows && can_replace && (hides_changes || converted != kNone)) {
+    remove(change.object);
+    return true;
+  }
+  if (converted != kNone)
+    report(b_, matching_.to_b[converted],
+           "it cannot tell whether the column was converted before or after " + change.reason);
+  return false;
 }
 
-// Returns whether one of the enum's values is renamed, and something that contains its values gets another type. The
-// catalogs do not tell whether the converted values have the old label or the new one.
-bool Migrator::converts_renamed_label(ObjectId enum_type) const {
-  const auto is_matched = [&](ObjectId id) { return original_.matching.to_b[id] != kNone; };
-  if (std::ranges::none_of(a_index_.parts[enum_type],
-                           [&](ObjectId value) { return is_matched(value) && original_.is_renamed(value); }))
-    return false;
-  std::vector<ObjectId> types{enum_type};
-  for (size_t i = 0; i < types.size(); ++i) {
-    for (const ObjectId user : a_index_.dependents[types[i]]) {
-      const Kind kind = a_[user].kind;
-      const ObjectId container = kind == Kind::kColumn ? a_[user].parent : user;
-      if ((kind != Kind::kColumn && kind != Kind::kDomain && kind != Kind::kOther) || is_view(a_[container].kind))
-        continue;
-      if (is_matched(user) && has_changed(user, "type")) return true;
-      if (std::ranges::find(types, container) == types.end()) types.push_back(container);
+// A column of a type such as regclass stores OIDs, and prints names.
+void Migrator::check_columns_of_names() {
+  std::set<Kind> checked_kinds;
+  for (ObjectId id = 0; id < a_.size(); ++id) {
+    if (retyped_[id] && !removed_[id] && prints_names(a_index_, id) && !prints_names(b_index_, matching_.to_b[id]))
+      report(b_, matching_.to_b[id], "its converted values depend on the search path and on the order of any renames");
+    const bool is_replaced = removed_[id] && original_.matching.to_b[id] != kNone;
+    if (!is_replaced || printed_name(a_, id).empty() || !checked_kinds.insert(a_[id].kind).second) continue;
+    for (const ObjectId column : find_containers_in_a(a_index_, {TextChange::Cause::kName, id, a_[id].kind})) {
+      if (is_table_column(a_, column) && !removed_[column])
+        report(b_, matching_.to_b[column],
+               fmt::format("its values may refer to {}, which must be dropped and created again", a_.describe(id)));
     }
   }
-  return false;
 }
 
 bool Migrator::needs_replacing(ObjectId id) const {
@@ -172,7 +196,6 @@ bool Migrator::needs_replacing(ObjectId id) const {
   switch (before.kind) {
     case Kind::kEnum:
       return is_reordered(original_, a_index_, id) ||
-             (options_.has_only_known_rows && (reuses_label(id) || converts_renamed_label(id))) ||
              std::ranges::any_of(a_index_.parts[id], [&](ObjectId value) { return matching_.to_b[value] == kNone; });
     case Kind::kDomain: return changed("type", "collation");
     case Kind::kComposite: {

@@ -35,6 +35,9 @@ struct MigrationOptions {
   // The database has exactly the rows of A, and the rows that it has between the scripts are equal as text in A and B.
   // That holds for `diff --sql`. It does not hold for a merge, whose target has rows of its own.
   bool has_only_known_rows = false;
+  // The database may have further rows, and the caller writes only those whose text differs between A and B. That holds
+  // for a merge of rows. A column that a cast would give another text is then treated like `changed_columns`.
+  bool writes_changed_rows = false;
   std::set<ObjectId> already_dropped;  // constraints of A that the caller has dropped
   std::set<ObjectId> set_later;        // sequences of B whose values the caller sets after the scripts
   // The columns of B whose values the caller replaces between the scripts. If such a column gets another type, its old

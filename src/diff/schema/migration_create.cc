@@ -4,7 +4,6 @@
 
 #include "diff/schema/definitions.h"
 #include "diff/schema/migrator.h"
-#include "diff/schema/row_statements.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::schema {
@@ -16,6 +15,37 @@ bool is_constant(const std::string& expression, const std::string& value) {
   if (expression == value) return value.find_first_not_of("0123456789.") == std::string::npos;
   const std::string literal = quote_literal(value) + "::";
   return expression.starts_with(literal) && expression.find_first_of("('", literal.size()) == std::string::npos;
+}
+
+// Returns whether the text of the type's values may depend on the time zone. That includes each type of the user.
+bool may_have_zone(const std::string& type) {
+  return type.contains(" with time zone") || type.starts_with("tstz") || type.contains('.');
+}
+
+// Returns the type of a column, or the type that its domain is based on.
+const std::string& base_type_of(const Catalog& catalog, ObjectId id) {
+  constexpr int kMaxDepth = 100;  // A damaged catalog can have a cycle.
+  const auto is_domain = [&](ObjectId other) { return catalog[other].kind == Kind::kDomain; };
+  for (int depth = 0; depth < kMaxDepth; ++depth) {
+    const auto domain = std::ranges::find_if(catalog[id].dependencies, is_domain);
+    if (domain == catalog[id].dependencies.end()) break;
+    id = *domain;
+  }
+  return catalog[id].get("type");
+}
+
+// Returns whether a table that the column is inherited from, at any level, has another attmissingval for it.
+bool has_ancestor_with_other_value(const CatalogIndex& index, ObjectId column) {
+  const Catalog& catalog = index.catalog;
+  std::vector<ObjectId> columns{column};
+  for (size_t i = 0; i < columns.size(); ++i) {
+    if (index.missing_value(columns[i]) != index.missing_value(column)) return true;
+    for (const ObjectId table : catalog[catalog[columns[i]].parent].dependencies) {
+      const ObjectId id = index.find_part(table, Kind::kColumn, catalog[column].name);
+      if (id != kNone && std::ranges::find(columns, id) == columns.end()) columns.push_back(id);
+    }
+  }
+  return false;
 }
 
 }  // namespace
@@ -180,9 +210,8 @@ void Migrator::add_column(ObjectId column) {
   const Object& object = b_[column];
   const std::optional<std::string> missing = object.has("generated") ? std::nullopt : b_index_.missing_value(column);
   if (is_added_by_parent(column)) {
-    const ObjectId inherited = b_index_.parent_column(column);
     if (options_.has_only_known_rows && b_[object.parent].has("inherits") && !object.has("generated") &&
-        inherited != kNone && b_index_.missing_value(inherited) != missing)
+        has_ancestor_with_other_value(b_index_, column))
       emit(fmt::format("UPDATE ONLY {} SET {} = {}", b_.full_name(object.parent), identifier(object.name),
                        quote_literal(missing)));
     return;
@@ -269,11 +298,21 @@ void Migrator::alter_column_type(ObjectId column) {
   if (follows_parent(old)) return;
   if (!result_.text_columns.contains(column)) return convert_column(column);
   // The text must be the one that the diff has, which prints times in UTC.
-  const std::string& type = a_[old].get("type");
-  const bool may_have_zone = type.contains(" with time zone") || type.starts_with("tstz") || type.contains('.');
-  if (may_have_zone) emit("SET LOCAL TimeZone = 'UTC'");
+  const bool needs_utc = may_have_zone(a_[old].get("type"));
+  if (needs_utc) emit("SET LOCAL TimeZone = 'UTC'");
   emit(alter_column(b_, column) + " TYPE text USING " + text_of_column(identifier(b_[column].name)));
-  if (may_have_zone) emit("SET LOCAL TimeZone TO DEFAULT");
+  if (needs_utc) emit("SET LOCAL TimeZone TO DEFAULT");
+}
+
+// Returns whether a value can have the same text in the column's old and new types, although a cast would give it
+// another text. For example, an inet prints as 10.0.0.1, but its cast to text is 10.0.0.1/32.
+bool Migrator::cast_can_change_text(ObjectId column) const {
+  const ObjectId old = matching_.to_a[column];
+  const bool becomes_string = b_[column].detail("category") == "S" || b_[column].get("type").ends_with("[]");
+  // A merge casts in the database's time zone, but the diff and a script for known rows use UTC.
+  if (becomes_string && may_have_zone(a_[old].get("type")) && !options_.has_only_known_rows) return true;
+  const std::string& type = base_type_of(a_, old);
+  return type == "boolean" || type == "inet" || type == "xml" || type == "bpchar" || type.starts_with("character(");
 }
 
 void Migrator::convert_column(ObjectId column) {
@@ -284,7 +323,9 @@ void Migrator::convert_column(ObjectId column) {
   const std::string from = result_.text_columns.contains(column) ? "text" : old.get("type");
   if (!object.has("generated") && (has_user_type || !converts_by_assignment(from, object.get("type")))) {
     // An explicit cast to a string type would cut a value that is too long, where an assignment reports it.
-    statement += " USING " + identifier(object.name) + "::text";
+    const bool needs_output = options_.has_only_known_rows && cast_can_change_text(column);
+    statement +=
+        " USING " + (needs_output ? text_of_column(identifier(object.name)) : identifier(object.name) + "::text");
     const std::string& type = object.get("type");
     const std::string brackets = type.ends_with("[]") ? "[]" : "";
     if (type.starts_with("bit(") || type.starts_with("bit varying(")) {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "diff/schema/migration.h"
+#include "diff/schema/text_changes.h"
 
 namespace helium::diff::schema {
 
@@ -23,8 +24,8 @@ class Migrator {
   // migration.cc decides what is replaced. The functions take objects of A.
   void decide();
   bool needs_replacing(ObjectId id) const;
-  bool reuses_label(ObjectId enum_type) const;
-  bool converts_renamed_label(ObjectId enum_type) const;
+  bool protect_values(const TextChange& change);
+  void check_columns_of_names();
   void remove(ObjectId id);
   void remove_dependent(ObjectId id, ObjectId needed);
   void retype(ObjectId column);
@@ -56,6 +57,7 @@ class Migrator {
   void alter(ObjectId id);
   void alter_column_type(ObjectId column);
   void convert_column(ObjectId column);
+  bool cast_can_change_text(ObjectId column) const;
   void attach(ObjectId table);
   void attach_index(ObjectId id);
   bool is_local_index(ObjectId id) const;

@@ -77,6 +77,7 @@ class SchemaMerge::Builder {
     for (const auto& entry : order) merge_object(std::get<4>(entry));
     for (const auto& [id, merged] : takes_link_) merged_.objects[merged].link = refer(id, source_[id].link);
     for (const auto& [id, merged] : takes_definition_) take_dependencies(id, merged);
+    for (const auto& [id, merged] : has_equal_text_) compare_dependencies(id, merged);
     order_enum_values();
     compare_columns_of_new_tables();
     keep_needed_objects();
@@ -181,6 +182,7 @@ class SchemaMerge::Builder {
     if (theirs.kind == Kind::kTable && mapped(theirs.link) != ours.link)
       conflict(source_, id, "Both sides created {}, but not as a partition of the same table.");
     if (theirs.kind == Kind::kTable || theirs.kind == Kind::kComposite) created_by_both_.emplace_back(id, merged);
+    has_equal_text_.emplace_back(id, merged);
   }
 
   void merge_changes(ObjectId base, ObjectId id, ObjectId merged) {
@@ -214,6 +216,8 @@ class SchemaMerge::Builder {
         if (theirs.fingerprints.contains(property)) ours.fingerprints[property] = "";
       } else if (!is_same_value(theirs, ours, property) && property != "not null name") {
         conflict(source_, id, "Both sides changed the property \"{1}\" of {0}, in different ways.", property);
+      } else {
+        has_equal_text_.emplace_back(id, merged);
       }
     }
     if (takes_definition) takes_definition_.emplace_back(id, merged);
@@ -264,6 +268,17 @@ class SchemaMerge::Builder {
     std::ranges::sort(dependencies);
     merged_.objects[merged].dependencies = std::move(dependencies);
     has_source_text_.insert(merged);
+  }
+
+  // Both sides have given an object the same text. A name in it may still mean a different object on each side.
+  void compare_dependencies(ObjectId id, ObjectId merged) {
+    const std::vector<ObjectId>& ours = target_[merged].dependencies;
+    for (const ObjectId needed : source_[id].dependencies) {
+      const auto has_its_name = [&](ObjectId other) { return target_.describe(other) == source_.describe(needed); };
+      if (!std::ranges::binary_search(ours, mapped(needed)) && std::ranges::any_of(ours, has_its_name))
+        conflict(source_, id, "On both sides, {} refers to {}, but that name means different objects.",
+                 source_.describe(needed));
+    }
   }
 
   // Puts each value that the source has added after the value that precedes it in the source.
@@ -399,7 +414,7 @@ class SchemaMerge::Builder {
   std::vector<bool> dropped_;  // by the object of the target
   std::map<Key, ObjectId> added_by_target_;
   // Each pair is an object of the source and its merged object.
-  std::vector<std::pair<ObjectId, ObjectId>> takes_link_, takes_definition_, created_by_both_;
+  std::vector<std::pair<ObjectId, ObjectId>> takes_link_, takes_definition_, created_by_both_, has_equal_text_;
   std::set<ObjectId> has_source_text_;
   std::set<std::string> reported_;
 };
@@ -443,7 +458,8 @@ RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId 
       labels.is_nested |= part.kind == Kind::kOther || (is_array && labels.is_array);
       labels.is_array |= is_array;
       if (!part.has("generated")) std::ranges::for_each(part.dependencies, visit);
-    } else if (part.kind == Kind::kEnum || part.kind == Kind::kComposite || part.kind == Kind::kTable) {
+    } else if (part.kind == Kind::kEnum || part.kind == Kind::kComposite || part.kind == Kind::kTable ||
+               is_view(part.kind)) {
       labels.is_nested |= part.kind != Kind::kEnum;
       for (ObjectId id = 0; id < catalog.size(); ++id)
         if (catalog[id].parent == parts[i]) visit(id);

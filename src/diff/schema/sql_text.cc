@@ -1,5 +1,7 @@
 #include "diff/schema/sql_text.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 namespace helium::diff::schema {
@@ -105,6 +107,11 @@ std::string join(const std::vector<std::string>& items, std::string_view separat
   std::string text;
   for (const std::string& item : items) text.append(&item == items.data() ? "" : separator).append(item);
   return text;
+}
+
+std::string text_of_column(const std::string& name) {
+  // IS NULL would also be true for a composite value whose fields are all NULL.
+  return fmt::format("(CASE num_nulls({0}) WHEN 0 THEN concat({0}) END COLLATE \"C\")", name);
 }
 
 bool is_same_sql(std::string_view a, std::string_view b) {

@@ -184,3 +184,8 @@ DELETE FROM keyless WHERE ctid IN ('(0,1)', '(0,2)', '(0,6)', '(0,8)'); INSERT I
 INSERT INTO nothing SELECT FROM generate_series(1, 2); UPDATE composite_key SET v = 2 WHERE (k).a = 1; DELETE FROM composite_key WHERE v = 1;
 INSERT INTO watched VALUES (3, 3); UPDATE watched SET v = -5 WHERE id = 1; DELETE FROM watched WHERE id = 2; UPDATE ONLY base SET v = 2;
 """)
+
+CASES["a grandchild has its own value for a new column"] = ("""
+CREATE TABLE top (id int); CREATE TABLE child () INHERITS (top); CREATE TABLE grandchild () INHERITS (child);
+INSERT INTO top VALUES (1); INSERT INTO child VALUES (2); INSERT INTO grandchild VALUES (3)""", """
+ALTER TABLE top ADD n int DEFAULT 1; CREATE INDEX by_id ON top (id); CLUSTER top USING by_id""")

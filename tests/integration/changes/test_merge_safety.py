@@ -129,7 +129,7 @@ def test_a_renamed_label_stops_a_merge_that_converts_a_column_of_its_type(fork):
     migration = "ALTER TABLE invoice ALTER state TYPE text; ALTER TYPE state RENAME VALUE 'new' TO 'open';"
     f = fork("CREATE TYPE state AS ENUM ('new'); CREATE TABLE invoice (id int PRIMARY KEY, state state); INSERT INTO invoice VALUES (1, 'new')")
     f.change(migration, "SELECT")
-    assert "renamed before or after" in f.blocked("unsupported")["message"]
+    assert "converted before or after" in f.blocked("unsupported")["message"]
     f.merge(**f.migration(migration))
     assert f.target.sql("TABLE invoice") == [(1, "new")]
 

@@ -170,10 +170,20 @@ def test_a_script_keeps_the_labels_that_a_column_had_at_its_conversion(productio
     child = production.branch.child(name="dev")
     child.sql(statements.format(retype="ALTER TABLE t ALTER a TYPE text, ALTER b TYPE text", rename="ALTER TYPE s RENAME VALUE 'active' TO 'legacy'"))
     command = ("diff", "dev", "--sql", "--project", child.project_id)
-    assert "renamed before or after" in child.api.cluster.run(*command, "--schema-only", check=False).stdout
+    assert "converted before or after" in child.api.cluster.run(*command, "--schema-only", check=False).stdout
     production.sql(child.api.cluster.helium(*command))
     query = "SELECT (t, kept)::text FROM t, kept"
     assert production.sql(query) == child.sql(query)
+
+
+@pytest.mark.long
+def test_the_script_of_a_transaction_finds_rows_that_name_a_table(production):
+    production.both("""CREATE TYPE names AS (tables regclass[]); CREATE TABLE audit (relation regclass, others names, n int);
+                       INSERT INTO audit VALUES ('item', '({list})', 1)""")
+    before = production.dump()
+    xid = production.both("UPDATE audit SET n = 2")
+    production.sql(run(production.branch, "undo", "transaction", xid, "--sql").stdout)
+    assert production.dump() == before
 
 
 @pytest.mark.long

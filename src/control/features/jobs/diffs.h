@@ -25,7 +25,7 @@ struct NamedState {
 // Returns "branch_id", "branch_name", "timeline_id", "lsn" and perhaps "timestamp".
 json describe_state(const state::Cluster& cluster, const NamedState& named);
 
-// The SQL of a diff for kRepair is a repair script (diff/schema/sql_script.h).
+// The SQL of a diff for kRepair is a repair script (diff/schema/script/sql_script.h).
 enum class DiffPurpose { kView, kMerge, kUndo, kRepair };
 
 struct DiffRequest {

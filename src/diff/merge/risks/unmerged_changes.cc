@@ -7,6 +7,7 @@
 #include "diff/schema/changes.h"
 #include "diff/schema/definitions.h"
 #include "diff/schema/sql_text.h"
+#include "diff/schema/text_changes.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -21,6 +22,46 @@ void add_unmerged_change(const MergeInput& input, const std::string& object, std
             .hint = input.is_undo ? "Copy them from a branch of the earlier time yourself."
                                   : "Pass the statements that made them with --migration FILE.",
             .object = object});
+}
+
+void add_ambiguity(const MergeInput& input, const std::string& object, std::string message, Outcome& outcome) {
+  add_risk(input, outcome,
+           {.kind = kUnmergedChanges,
+            .message = std::move(message),
+            .hint = input.is_undo ? "Compare the values with those on a branch of the earlier time."
+                                  : "Pass the source's statements with --migration FILE.",
+            .object = object});
+}
+
+// Returns one of these objects of the source if it is a table with changed rows, or else kNone.
+schema::ObjectId find_written_table(const Summary& summary, const schema::Catalog& source,
+                                    const std::set<schema::ObjectId>& objects) {
+  for (const schema::ObjectId id : objects) {
+    const auto is_written = [&](const DiffTable& table) {
+      return table.b && table.b->oid == source[id].oid && table.inserted + table.updated + table.deleted > 0;
+    };
+    if (source[id].kind == schema::Kind::kTable && std::ranges::any_of(summary.tables, is_written)) return id;
+  }
+  return schema::kNone;
+}
+
+// Returns an object that the source has created or changed, and that is one of these objects of the source, is a part
+// of one or depends on one. Returns kNone if there is none.
+schema::ObjectId find_changed_definition(const schema::SchemaMerge& merge, const std::set<schema::ObjectId>& objects) {
+  const schema::Comparison& source = merge.source();
+  const auto is_listed = [&](schema::ObjectId id) { return id != schema::kNone && objects.contains(id); };
+  for (schema::ObjectId id = 0; id < source.b.size() && !objects.empty(); ++id) {
+    const schema::Object& object = source.b[id];
+    // Other columns and the values of an enum have no text that could contain such a value.
+    const bool is_part_with_text =
+        object.kind != schema::Kind::kEnumValue && (object.kind != schema::Kind::kColumn || object.has("generated"));
+    const bool is_related = is_listed(id) || (is_part_with_text && is_listed(object.parent)) ||
+                            std::ranges::any_of(object.dependencies, is_listed);
+    const schema::ObjectId base = source.matching.to_a[id];
+    if (is_related && merge.selection().b[id] && (base == schema::kNone || !source.changed_properties(base).empty()))
+      return id;
+  }
+  return schema::kNone;
 }
 
 // Adds the names that the objects have on both sides of a rename.
@@ -45,6 +86,14 @@ void check_compared_contents(const MergeInput& input, const Summary& summary, co
       outcome.not_merged.push_back({name, entry.reason});
     }
   }
+  // A conversion keeps the values of a generated column, but a later update computes them with the new type.
+  for (const DiffTable& table : summary.tables) {
+    for (const DiffColumn& column : table.columns) {
+      if (table.updated > 0 && column.is_generated && !column.old_type.empty() && column.old_type != column.type)
+        add_unmerged_change(input, fmt::format("column {}.{}", table.relation().display_name(), column.name),
+                            "It is generated and has another type, so the target may compute other values.", outcome);
+    }
+  }
   const schema::Comparison& source = merge.source();
   for (const DiffSequence& sequence : summary.sequences) {
     const schema::ObjectId id =
@@ -55,19 +104,54 @@ void check_compared_contents(const MergeInput& input, const Summary& summary, co
       outcome.not_merged.push_back(
           {source.b.describe(id), "It is behind the base in the source, and a merge never sets a sequence back."});
   }
-  const schema::CatalogIndex index(source.a);
-  const bool has_updates = std::ranges::any_of(summary.tables, &DiffTable::updated);
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
     const schema::Object& object = source.a[id];
     const schema::ObjectId now = source.matching.to_b[id];
     if (now == schema::kNone || !merge.selection().a[id]) continue;
     if (object.kind == schema::Kind::kTable && object.has("unlogged") && !source.b[now].has("unlogged"))
       add_unmerged_change(input, source.b.describe(now), "It was unlogged, so its rows are not compared.", outcome);
-    if (object.kind == schema::Kind::kEnumValue && has_updates && source.is_renamed(id) &&
-        index.find_part(object.parent, object.kind, source.b[now].name) != schema::kNone) {
-      add_unmerged_change(input, "some rows with " + source.b.describe(now),
-                          "Another value had that label, so a change between the two is not visible.", outcome);
+  }
+}
+
+void check_ambiguous_text(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
+                          Outcome& outcome) {
+  using enum schema::TextChange::Cause;
+  const schema::Comparison& source = merge.source();
+  const schema::CatalogIndex index(source.b);
+  const auto is_selected = [&](schema::ObjectId id) { return merge.selection().b[id]; };
+
+  for (const schema::TextChange& change : schema::find_text_changes(source)) {
+    if (!change.is_ambiguous || (change.cause == kName && !input.merges_rows)) continue;
+    std::vector<schema::ObjectId> affected = schema::find_containers_in_b(source, index, change);
+    std::erase_if(affected, [&](schema::ObjectId id) {
+      return !schema::is_table_column(source.b, id) || source.matching.to_a[id] == schema::kNone;
+    });
+    // A label can also be a constant in a definition.
+    if (change.cause == kLabel) affected.push_back(source.matching.to_b[change.object]);
+    if (const auto found = std::ranges::find_if(affected, is_selected); found != affected.end()) {
+      add_ambiguity(
+          input, source.b.describe(*found),
+          fmt::format("some changes of {} may not be visible, because {}", source.b.describe(*found), change.reason),
+          outcome);
     }
+  }
+
+  for (const schema::TextChange& change : schema::find_text_changes(merge.target())) {
+    if (!change.is_ambiguous) continue;
+    const std::vector<schema::ObjectId> containers = schema::find_containers_in_b(source, index, change);
+    std::set<schema::ObjectId> affected(containers.begin(), containers.end());
+    schema::ObjectId changed = schema::kNone;
+    if (change.cause == kLabel) {
+      affected.insert(source.matching.to_b[change.object]);  // The merge replaces the labels in rows.
+    } else if (input.merges_rows) {
+      changed = find_written_table(summary, source.b, affected);
+    }
+    if (changed == schema::kNone) changed = find_changed_definition(merge, affected);
+    if (changed == schema::kNone) continue;
+    add_ambiguity(input, source.b.describe(changed),
+                  fmt::format("the changes of {} may mean something else in the target, where {}",
+                              source.b.describe(changed), change.reason),
+                  outcome);
   }
 }
 

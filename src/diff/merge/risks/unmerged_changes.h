@@ -15,6 +15,11 @@ namespace helium::diff::merge {
 void check_compared_contents(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
                              Outcome& outcome);
 
+// Reports the changes that a schema change of either side hides or gives another meaning
+// (diff/schema/text_changes.h).
+void check_ambiguous_text(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
+                          Outcome& outcome);
+
 // Names what depends on the tables of a partial undo, and is not restored with them.
 void name_dependents(const Summary& summary, const schema::SchemaMerge& merge, Outcome& outcome);
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "diff/file/summary.h"
+#include "diff/schema/script/row_plan.h"
 
 namespace helium::diff::schema {
 
@@ -15,8 +15,8 @@ namespace helium::diff::schema {
 // accumulated, or until flush(), which the caller must call before it changes from one kind of statement to another.
 class RowStatements {
  public:
-  // `table` and `out` must outlive this object.
-  RowStatements(const DiffTable& table, std::string& out) : table_(table), out_(out) {}
+  // `work` and `out` must outlive this object.
+  RowStatements(const TableWork& work, std::string& out) : work_(work), table_(*work.table), out_(out) {}
 
   // Uses the names and types of A. Without a key, it deletes `count` of the rows that have these values as text.
   void remove(const Values& old_row, uint64_t count);
@@ -32,6 +32,7 @@ class RowStatements {
   std::string key_condition(const Values& row, bool in_a) const;
   void hold(std::string row, bool is_insert);
 
+  const TableWork& work_;
   const DiffTable& table_;
   std::string& out_;
   std::vector<std::string> held_;
@@ -40,7 +41,7 @@ class RowStatements {
   bool holds_inserts_ = false;
 };
 
-// Returns an expression for the text of a column's value as COPY writes it. A cast to text can give another text.
-std::string text_of_column(const std::string& name);
+// Returns an expression for the text that text_of_column() gives for a value of A, in the column at this position.
+std::string text_of_old_value(const TableWork& work, size_t position, const Value& value);
 
 }  // namespace helium::diff::schema

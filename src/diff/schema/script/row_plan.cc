@@ -1,7 +1,9 @@
-#include "diff/schema/row_plan.h"
+#include "diff/schema/script/row_plan.h"
 
 #include <algorithm>
 #include <map>
+
+#include "diff/schema/text_changes.h"
 
 namespace helium::diff::schema {
 namespace {
@@ -98,11 +100,18 @@ TableWork plan_table(const Comparison& comparison, const CatalogIndex& a_index, 
                  .reinserts_all = table.has_changed_partitions || table.has_changed_key ||
                                   std::ranges::find(moved, a, &MovedPartitions::root) != moved.end(),
                  .forces_reinsert = std::vector<bool>(table.columns.size()),
+                 .prints_names = std::vector<bool>(table.columns.size()),
                  .is_updated = std::vector<bool>(table.columns.size())};
   // A table that becomes a partition loses all its rows, but its own partitions may have been dropped.
   if (work.is_skipped && a != kNone)
     work.is_skipped = std::ranges::all_of(a_index.partition_tree(a),
                                           [&](ObjectId id) { return comparison.matching.to_b[id] == kNone; });
+  for (size_t i = 0; i < table.columns.size(); ++i) {
+    const DiffColumn& column = table.columns[i];
+    const ObjectId old = a == kNone ? kNone : a_index.find_part(a, Kind::kColumn, old_name_of(column));
+    // The catalog lacks the tables of extensions.
+    work.prints_names[i] = old == kNone ? old_type_of(column).starts_with("reg") : prints_names(a_index, old);
+  }
   if (table.updated == 0) return work;
 
   std::set<std::string> unique_columns;

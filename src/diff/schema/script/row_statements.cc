@@ -1,4 +1,4 @@
-#include "diff/schema/row_statements.h"
+#include "diff/schema/script/row_statements.h"
 
 #include <fmt/format.h>
 
@@ -23,9 +23,10 @@ std::string row_literal(const Value& value, const std::string& type) {
 
 }  // namespace
 
-std::string text_of_column(const std::string& name) {
-  // IS NULL would also be true for a composite value whose fields are all NULL.
-  return fmt::format("(CASE num_nulls({0}) WHEN 0 THEN concat({0}) END COLLATE \"C\")", name);
+std::string text_of_old_value(const TableWork& work, size_t position, const Value& value) {
+  if (!value || !work.prints_names[position]) return quote_literal(value);
+  // The diff has qualified names, but the script's search path hides some schemas.
+  return fmt::format("concat({}::{})", quote_literal(value), old_type_of(work.table->columns[position]));
 }
 
 std::string RowStatements::table_name(const Relation& relation) const {
@@ -54,7 +55,7 @@ void RowStatements::remove(const Values& old_row, uint64_t count) {
   }
   std::vector<std::string> values;
   for (size_t i = 0; i < old_row.size(); ++i)
-    if (!table_.b || !table_.columns[i].old_name.empty()) values.push_back(quote_literal(old_row[i]));
+    if (!table_.b || !table_.columns[i].old_name.empty()) values.push_back(text_of_old_value(work_, i, old_row[i]));
   hold(fmt::format("({}, {}, ARRAY[{}]::text[])", held_.size(), count, join(values)), false);
 }
 
@@ -104,7 +105,7 @@ void RowStatements::flush() {
   } else {
     for (const DiffColumn& column : table_.columns)
       if (!table_.b || !column.old_name.empty())
-        columns.push_back(text_of_column("t." + identifier(column.old_name.empty() ? column.name : column.old_name)));
+        columns.push_back(text_of_column("t." + identifier(old_name_of(column))));
     // One scan of the table serves all the rows of the statement.
     out_ += fmt::format(
         "DELETE FROM {0} WHERE (tableoid, ctid) IN (SELECT relation, place FROM (\n"

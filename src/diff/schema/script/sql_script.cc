@@ -1,4 +1,4 @@
-#include "diff/schema/sql_script.h"
+#include "diff/schema/script/sql_script.h"
 
 #include <fmt/format.h>
 
@@ -12,12 +12,13 @@
 
 #include "diff/base/job.h"
 #include "diff/schema/definitions.h"
-#include "diff/schema/row_plan.h"
-#include "diff/schema/row_statements.h"
+#include "diff/schema/script/row_plan.h"
+#include "diff/schema/script/row_statements.h"
 #include "diff/schema/schema_diff.h"
 #include "diff/schema/schema_merge.h"
 #include "diff/schema/sql_text.h"
-#include "diff/schema/repair_checks.h"
+#include "diff/schema/script/repair_checks.h"
+#include "diff/schema/text_changes.h"
 
 namespace helium::diff::schema {
 namespace {
@@ -55,6 +56,7 @@ class ScriptWriter {
     problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
 
     if (is_schema_only) report_unknown_values();
+    if (!is_schema_only) report_hidden_changes(migration);
 
     write_header(migration);
     if (is_repair_) {
@@ -137,6 +139,22 @@ class ScriptWriter {
     }
   }
 
+  // A row with the same text in both states is not written. Its value is right only if the text has kept its meaning,
+  // or if the migration replaces the type.
+  void report_hidden_changes(const Migration& migration) {
+    const Catalog& a = comparison_.a;
+    const CatalogIndex index(a);
+    for (const TextChange& change : find_text_changes(comparison_)) {
+      if (!change.is_ambiguous || (change.cause != TextChange::Cause::kName && migration.is_dropped[change.object]))
+        continue;
+      for (const ObjectId id : find_containers_in_a(index, change)) {
+        if (is_table_column(a, id) && !migration.is_dropped[id])
+          problems_.push_back({a.describe(id), fmt::format("Some changes of {} may not be visible, because {}.",
+                                                           a.describe(id), change.reason)});
+      }
+    }
+  }
+
   // This reads the whole comparison, because a selection of tables takes unchanged objects from A.
   void find_rewrites() {
     const auto& [a, b, matching] = comparison_;
@@ -168,8 +186,9 @@ class ScriptWriter {
   Status write_checks() {
     section("Checks that nothing has changed since",
             check_no_triggers(comparison_.a, plan_) + check_repaired_tables(comparison_, tables_));
-    for (const DiffTable& table : summary_.tables) {
-      RowChecks checks(table, out_);
+    for (const TableWork& work : tables_) {
+      const DiffTable& table = *work.table;
+      RowChecks checks(work, out_);
       for (const Change change : {Change::kUpdate, Change::kDelete}) {
         HELIUM_TRY(for_each_row(table, change, [&](const Values& old_row, const Values&, uint64_t count) {
           checks.expect(old_row, count);
@@ -289,7 +308,7 @@ class ScriptWriter {
   Status write_deletes(const TableWork& work) {
     if (!work.has_deletes()) return {};
     out_ += "\n" + comment_line("Old rows of " + work.table->a->display_name());
-    RowStatements statements(*work.table, out_);
+    RowStatements statements(work, out_);
     HELIUM_TRY(for_each_row(*work.table, Change::kDelete, [&](const Values& old_row, const Values&, uint64_t count) {
       statements.remove(old_row, count);
       return Status();
@@ -310,7 +329,7 @@ class ScriptWriter {
   Status write_updates_and_inserts(const TableWork& work) {
     if (!work.table->b || work.table->updated + work.table->inserted == 0) return {};
     out_ += "\n" + comment_line("Rows of " + work.table->b->display_name());
-    RowStatements statements(*work.table, out_);
+    RowStatements statements(work, out_);
     HELIUM_TRY(for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
       if (!work.is_reinserted(old_row, new_row)) statements.update(old_row, new_row);
       return Status();

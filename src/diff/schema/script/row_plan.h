@@ -16,6 +16,14 @@
 
 namespace helium::diff::schema {
 
+// These take a column that A has. If only A has the table, the diff stores its columns as if they were those of B.
+inline const std::string& old_name_of(const DiffColumn& column) {
+  return column.old_name.empty() ? column.name : column.old_name;
+}
+inline const std::string& old_type_of(const DiffColumn& column) {
+  return column.old_name.empty() ? column.type : column.old_type;
+}
+
 // A table of the diff, and what the script does to its rows.
 struct TableWork {
   const DiffTable* table = nullptr;
@@ -23,6 +31,7 @@ struct TableWork {
   bool is_skipped = false;        // The migration drops the table.
   bool reinserts_all = false;
   std::vector<bool> forces_reinsert;  // by column
+  std::vector<bool> prints_names;     // By column. The text of its values in A depends on the search path.
 
   // note_update() sets these.
   bool has_reinserts = false;

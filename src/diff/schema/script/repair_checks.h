@@ -3,8 +3,8 @@
 
 #pragma once
 
-#include "diff/schema/row_plan.h"
-#include "diff/schema/row_statements.h"
+#include "diff/schema/script/row_plan.h"
+#include "diff/schema/script/row_statements.h"
 #include "diff/schema/migration.h"
 
 namespace helium::diff::schema {
@@ -32,12 +32,13 @@ std::string check_write_count(uint64_t rows);
 // Appends the checks that rows of a table still exist with the values that they have in A. Call flush() at the end.
 class RowChecks {
  public:
-  // `table` and `out` must outlive this object.
-  RowChecks(const DiffTable& table, std::string& out);
+  // `work` and `out` must outlive this object.
+  RowChecks(const TableWork& work, std::string& out);
   void expect(const Values& old_row, uint64_t count);
   void flush();
 
  private:
+  const TableWork& work_;
   const DiffTable& table_;
   std::string& out_;
   std::vector<size_t> positions_;  // of the columns that A has

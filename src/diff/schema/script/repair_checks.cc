@@ -1,4 +1,4 @@
-#include "diff/schema/repair_checks.h"
+#include "diff/schema/script/repair_checks.h"
 
 #include <fmt/format.h>
 #include "diff/base/quote.h"
@@ -83,10 +83,6 @@ std::string fail_if_found(const std::string& query, const std::string& message) 
                   "  RAISE USING MESSAGE = {}, DETAIL = helium_detail;\nEND IF; END ",
                   query, quote_literal(message));
   return do_block(body);
-}
-
-bool is_table_column(const Catalog& catalog, ObjectId id) {
-  return catalog[id].kind == Kind::kColumn && catalog[catalog[id].parent].kind == Kind::kTable;
 }
 
 }  // namespace
@@ -206,15 +202,15 @@ std::string check_write_count(uint64_t rows) {
       "a foreign key or a trigger would change other rows that refer to the deleted or updated ones");
 }
 
-RowChecks::RowChecks(const DiffTable& table, std::string& out) : table_(table), out_(out) {
-  for (size_t i = 0; i < table.columns.size(); ++i)
-    if (!table.b || !table.columns[i].old_name.empty()) positions_.push_back(i);
+RowChecks::RowChecks(const TableWork& work, std::string& out) : work_(work), table_(*work.table), out_(out) {
+  for (size_t i = 0; i < table_.columns.size(); ++i)
+    if (!table_.b || !table_.columns[i].old_name.empty()) positions_.push_back(i);
 }
 
 void RowChecks::expect(const Values& old_row, uint64_t count) {
   constexpr size_t kCheckBytesMax = 1 << 20;
   std::vector<std::string> values;
-  for (const size_t position : positions_) values.push_back(quote_literal(old_row[position]));
+  for (const size_t position : positions_) values.push_back(text_of_old_value(work_, position, old_row[position]));
   rows_ += fmt::format(",\n    ({}, {}, ARRAY[{}]::text[])", ++row_count_, count, join(values));
   if (rows_.size() >= kCheckBytesMax) flush();
 }
@@ -225,11 +221,10 @@ void RowChecks::flush() {
   std::string key;  // This condition lets PostgreSQL use the index.
   for (const size_t position : positions_) {
     const DiffColumn& column = table_.columns[position];
-    const std::string name = "t." + identifier(column.old_name.empty() ? column.name : column.old_name);
+    const std::string name = "t." + identifier(old_name_of(column));
     fields.push_back(text_of_column(name));
     if (std::ranges::count(table_.key, position) > 0)
-      key += fmt::format("{} = v.fields[{}]::{} AND ", name, fields.size(),
-                         column.old_name.empty() ? column.type : column.old_type);
+      key += fmt::format("{} = v.fields[{}]::{} AND ", name, fields.size(), old_type_of(column));
   }
   const std::string name = identifier(table_.a->schema) + "." + identifier(table_.a->name);
   out_ += fail_if_found(
