@@ -5,7 +5,7 @@ Method: schema changes that alter the text of values or its meaning, on stock Po
 import pytest
 
 from merge_support import fork, merge_server  # noqa: F401 (fixtures)
-from schema_support import schema_server, states  # noqa: F401 (fixtures)
+from schema_support import Database, schema_server, states  # noqa: F401 (fixtures)
 
 pytestmark = pytest.mark.long
 # The decisions do not depend on the version of PostgreSQL.
@@ -135,3 +135,32 @@ def test_a_time_keeps_its_text_in_a_database_with_another_zone(fork):
         database.sql(f"ALTER DATABASE {database.name} SET TimeZone = 'America/New_York'")
     f.change("SET TimeZone = 'UTC';" + TO_TEXT).merge()
     assert rows(f.target) == rows(f.source)
+
+
+# PostgreSQL does not compute a stored column again after these changes, and no statement can write its former value.
+THIRD = "CREATE OR REPLACE FUNCTION third(int) RETURNS numeric IMMUTABLE RETURN $1 / {};"
+OUTDATED = {
+    "type": (table("int", 3) + "ALTER TABLE t ADD g int GENERATED ALWAYS AS (c / 3.0) STORED",
+             "INSERT INTO t VALUES (2, 4); ALTER TABLE t ALTER g TYPE numeric(9, 2)"),
+    "function": (table("int", 3, before=THIRD.format("3")) + "ALTER TABLE t ADD g numeric(9, 2) GENERATED ALWAYS AS (third(c)) STORED",
+                 "INSERT INTO t VALUES (2, 4);" + THIRD.format("3.0")),
+}
+
+
+@pytest.mark.parametrize("schema_server", [18], indirect=True)
+@pytest.mark.parametrize("change, way", [("type", "script"), ("function", "script"), ("function", "merge")])  # A new type stops a merge.
+def test_an_outdated_generated_value_is_computed_again_as_in_a_restored_dump(schema_server, states, change, way):
+    def stored_rows(database):
+        with database.connect() as connection:
+            return connection.execute("SELECT t::text FROM t ORDER BY 1").fetchall()
+
+    base, statements = OUTDATED[change]
+    both, restored = states(base), Database(schema_server)
+    both.b.run(statements)
+    restored.run(both.b.tool("pg_dump", "--no-owner", "--no-acl", check=True).stdout)
+    if way == "merge":
+        assert both.merge(both.diff(both.a, both.b))["outcome"] == "merged"
+    else:
+        both.a.run(both.script(both.a, both.b)[0])
+    assert stored_rows(both.a) == stored_rows(restored) != stored_rows(both.b)
+    restored.drop()
