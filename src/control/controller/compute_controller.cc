@@ -112,8 +112,10 @@ std::vector<placement::WaitingEndpoint> ComputeController::find_waiting(const st
         healths[{id, name}] = health;
   }
   // Logins also wait while each start of the endpoint fails.
-  for (const auto& [key, time] : control::find_exiting_agents())
-    healths[key].login_wait_seconds = static_cast<uint32_t>(time.count());
+  for (const auto& [key, time] : control::find_exiting_agents()) {
+    uint32_t& seconds = healths[key].login_wait_seconds;
+    seconds = std::max(seconds, static_cast<uint32_t>(std::chrono::ceil<std::chrono::seconds>(time).count()));
+  }
   for (const auto& [name, attempts] : attempts_) {
     if (attempts.failed >= 3 && attempts.move.kind == ComputeMove::Kind::kStart)
       healths[{attempts.move.to, name}].login_wait_seconds =

@@ -8,6 +8,8 @@ import psycopg
 import pytest
 
 from harness.cluster import wait_until
+from harness.nodes import virtual_hosts
+from harness.zone_faults import ZoneFaults
 from harness.zones import ViaProxy, three_zones
 from test_node_life import capture_between_hosts
 
@@ -57,6 +59,18 @@ def test_each_kind_of_process_is_restarted_after_a_crash(cluster):
         wait_until(lambda: set(host.run("pgrep", "--full", pattern, check=False).stdout.split()) - set(pids), 60, f"a new {pattern}", 0.2)
         cluster.wait_until_redundant()
     assert stored_values(cluster) == list(range(len(DAEMONS) + 1))
+
+
+def test_an_endpoint_leaves_a_node_on_which_its_agent_takes_long_to_crash(cluster):
+    host = cluster.host_of_endpoint(cluster.main)
+    agent = host.disk / "failing_agent"
+    agent.write_text("#!/bin/sh\nsleep 4\nexit 1\n")
+    agent.chmod(0o755)
+    host.run("mount", "--bind", agent.name, virtual_hosts.PROGRAMS / "compute_ctl")
+    ZoneFaults(cluster, None).signal(host, "agent", "KILL")
+    insert_eventually(ViaProxy(cluster.main, host), 1)
+    assert cluster.host_of_endpoint(cluster.main) is not host
+    assert stored_values(cluster) == [0, 1]
 
 
 def test_the_loss_of_a_proxy_node_ends_only_its_sessions_and_frees_their_locks(cluster):

@@ -65,13 +65,15 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
   const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
   if (is_exiting && !wait_for_compute_exit(cluster, endpoint, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
-  Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
+  const auto start = [&] {
+    Status result = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
+    record_start(node_of(cluster.config, endpoint), name, result);
+    return result;
+  };
+  Status started = start();
   // Retry once if the agent died during the start. It may have been killed while starting, or it may have been a hung
   // agent that was mistaken for a starting one and then killed.
-  if (!started && started.error().code == ErrorCode::kInternal) {
-    record_exit_during_wake(node_of(cluster.config, endpoint), name);
-    started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
-  }
+  if (!started && started.error().code == ErrorCode::kInternal) started = start();
   if (!is_temporary(endpoint) &&
       (started || (started.error().code != kNotAllowed && started.error().code != kBranchInUse)))
     record_wake(cluster, endpoint, started.has_value());

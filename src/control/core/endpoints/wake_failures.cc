@@ -15,11 +15,12 @@ struct WakeFailure {
 };
 HELIUM_FIELDS(WakeFailure, at, is_repeated)
 
-struct AgentExits {
-  std::chrono::steady_clock::time_point first = std::chrono::steady_clock::now(), last{};
-};
 Mutex agent_exits_mutex;
-std::map<std::pair<state::NodeId, std::string>, AgentExits> agent_exits GUARDED_BY(agent_exits_mutex);
+placement::AgentExits agent_exits GUARDED_BY(agent_exits_mutex);
+
+placement::Millis steady_now() {
+  return std::chrono::duration_cast<placement::Millis>(std::chrono::steady_clock::now().time_since_epoch());
+}
 
 }  // namespace
 
@@ -43,21 +44,17 @@ std::vector<std::string> find_failing_wakes(const state::Cluster& cluster) {
   return names;
 }
 
-void record_exit_during_wake(state::NodeId node, const std::string& name) {
+void record_start(state::NodeId node, const std::string& name, const Status& started) {
   const MutexLock lock(agent_exits_mutex);
-  AgentExits& exits = agent_exits[{node, name}];
-  exits.last = std::chrono::steady_clock::now();
+  if (started)
+    agent_exits.record_start(name, steady_now());
+  else if (started.error().code == ErrorCode::kInternal)
+    agent_exits.record_exit({node, name}, steady_now());
 }
 
-std::map<std::pair<state::NodeId, std::string>, std::chrono::seconds> find_exiting_agents() {
+std::map<placement::AgentExits::Key, placement::Millis> find_exiting_agents() {
   const MutexLock lock(agent_exits_mutex);
-  std::erase_if(agent_exits, [](const auto& each) {
-    return std::chrono::abs(std::chrono::steady_clock::now() - each.second.last) > std::chrono::seconds(5);
-  });
-  std::map<std::pair<state::NodeId, std::string>, std::chrono::seconds> found;
-  for (const auto& [key, exits] : agent_exits)
-    found[key] = std::chrono::ceil<std::chrono::seconds>(exits.last - exits.first);
-  return found;
+  return agent_exits.login_waits(steady_now());
 }
 
 }  // namespace helium::control

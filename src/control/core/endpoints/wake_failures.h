@@ -2,6 +2,7 @@
 
 #pragma once
 
+#include "control/placement/agent_exits.h"
 #include "control/store/cluster.h"
 #include "common/state/endpoint.h"
 
@@ -13,9 +14,9 @@ void record_wake(const state::Cluster& cluster, const state::Endpoint& endpoint,
 // Returns the names of the endpoints whose wakes have failed repeatedly, and last in the past minutes.
 std::vector<std::string> find_failing_wakes(const state::Cluster& cluster);
 
-// Records in memory that an agent has exited during a wake.
-void record_exit_during_wake(state::NodeId node, const std::string& name);
-// Returns for how long that has kept happening, by node and endpoint. Both functions are thread safe.
-std::map<std::pair<state::NodeId, std::string>, std::chrono::seconds> find_exiting_agents();
+// These functions use the process's placement::AgentExits, and are thread safe. The first one takes the result of each
+// start that a wake attempts, and the second one returns AgentExits::login_waits().
+void record_start(state::NodeId node, const std::string& name, const Status& started);
+std::map<placement::AgentExits::Key, placement::Millis> find_exiting_agents();
 
 }  // namespace helium::control
