@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 
 import pytest
 
@@ -10,6 +9,7 @@ from harness import directories, failpoints
 from harness.api_clusters import WorkerCluster
 from harness.cgroups import cgroup  # noqa: F401
 from harness.cluster import PG_DISTRIB_DIR, SHARDS, Cluster
+from harness.failure_logs import print_logs
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
@@ -57,7 +57,7 @@ def make_cluster_of(temp_dir, request):
             continue
         cluster.destroy()
         if failed:
-            _print_logs(cluster)
+            print_logs(cluster.repo, cluster.log_files())
         else:
             cluster.check_logs()
 
@@ -139,19 +139,8 @@ def pytest_runtest_makereport(item):
     if outcome.get_result().when == "call" and outcome.get_result().failed:
         item.failed = True
         if "api" in item.funcargs:
-            _print_logs(item.funcargs["api"].cluster)
-
-
-def _print_logs(cluster):
-    for path in cluster.log_files():
-        try:
-            lines = path.read_text(errors="replace").splitlines()
-        except FileNotFoundError:  # The endpoint of a job was removed meanwhile.
-            continue
-        print(f"--- {path.relative_to(cluster.repo)}, last lines")
-        print("\n".join(lines[-25:]))
-        for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL crashed, restarting', line)][-4:]:
-            print(f"warning or error: {path.relative_to(cluster.repo)}: {line[:400]}")
+            cluster = item.funcargs["api"].cluster
+            print_logs(cluster.repo, cluster.log_files())
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -38,6 +38,20 @@ def test_a_program_is_built_again_for_any_case_that_has_not_run():
         assert unit_tests.has_remaining_cases("web_token_test", listed, ran)
 
 
+def test_a_failure_keeps_what_its_fixtures_print_at_their_end(tmp_path):
+    shutil.copy(ROOT / "tests" / "pytest.ini", tmp_path)
+    (tmp_path / "test_failing.py").write_text(
+        "import pytest\n"
+        "@pytest.fixture\n"
+        "def cluster():\n"
+        "    yield\n"
+        "    print(6 * 7, 'lines of logs')\n"
+        "def test_failing(cluster):\n"
+        "    assert False\n")
+    subprocess.run([*python_tests.PYTEST, "--junitxml=report.xml", "test_failing.py"], cwd=tmp_path, capture_output=True)
+    assert "42 lines of logs" in (tmp_path / "report.xml").read_text()
+
+
 def test_a_failure_shows_what_a_failed_program_printed(tmp_path):
     shutil.copy(ROOT / "tests" / "conftest.py", tmp_path)
     (tmp_path / "test_failing.py").write_text(

@@ -49,6 +49,14 @@ def targets(tests):
     return [target for text, target in TARGETS.items() if any(text in test for test in tests)]
 
 
+def _save_output(name, lines):
+    """Keeps what a failed test has printed, because a random test may take hours to fail again. Returns the file."""
+    path = build_dir("release") / "failed_tests" / (re.sub(r"\W+", "_", name)[-200:] + ".txt")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("\n".join(lines) + "\n")
+    return path
+
+
 def _report_case(case, suffix):
     properties = {each.get("name"): each.get("value") for each in case.iter("property")}
     name = properties.get("name", f"{case.get('classname')}::{case.get('name')}") + suffix
@@ -61,6 +69,8 @@ def _report_case(case, suffix):
     # The cluster is already deleted, so the errors from its logs are the only evidence of why a server exited.
     lines += [line for line in printed if line.startswith("warning or error: ")][:OUTPUT_LINES // 3]
     lines += [line for line in printed if line.startswith("HELIUM_")]  # These lines have the settings that replay a test.
+    if problems and printed:
+        lines.append(f"The test's whole output is in {_save_output(name, printed)}")
     report.add(name, not problems, "\n".join(lines), float(properties.get("processor_seconds", 0)), float(case.get("time") or 0))
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from harness.cluster import BIN
+from harness.failure_logs import print_logs
 from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
 
@@ -14,6 +15,8 @@ def network(temp_dir, request):
         pytest.skip(reason)
     with virtual_hosts.Network(temp_dir, BIN, ipv6=getattr(request, "param", None) == "ipv6") as result:
         yield result
+    if getattr(request.node, "failed", False):
+        print_logs(temp_dir, sorted(temp_dir.rglob("*.log")))
 
 
 @pytest.fixture
@@ -24,6 +27,4 @@ def one_machine(network, request):
         yield cluster
         cluster.destroy()
         if not getattr(request.node, "failed", False):
-            return cluster.check_logs()
-        for path in cluster.log_files():
-            print(f"--- {path.relative_to(cluster.dir)}, last lines", *path.read_text(errors="replace").splitlines()[-15:], sep="\n")
+            cluster.check_logs()
