@@ -69,7 +69,7 @@ def _report_case(case, suffix):
     # The cluster is already deleted, so the errors from its logs are the only evidence of why a server exited.
     lines += [line for line in printed if line.startswith("warning or error: ")][:OUTPUT_LINES // 3]
     lines += [line for line in printed if line.startswith("HELIUM_")]  # These lines have the settings that replay a test.
-    if problems and printed:
+    if problems and any(printed[1:]):  # The first line is a heading.
         lines.append(f"The test's whole output is in {_save_output(name, printed)}")
     report.add(name, not problems, "\n".join(lines), float(properties.get("processor_seconds", 0)), float(case.get("time") or 0))
 
