@@ -24,8 +24,20 @@ using placement::Millis;
 constexpr Millis kQuickRetryDelay{200}, kComputeRetryDelayMax{30'000};
 constexpr unsigned kQuickRetries = 20;
 constexpr Millis kFailedNodeAvoidance{60'000};
+// If a request to the object store has waited for this long, the store may be the reason why a read waits.
+constexpr uint32_t kStoreSlowSeconds = 2;
 // The number of sleeping endpoints of one node that a plan considers.
 constexpr int64_t kSleepingPerPlanMax = 64;
+
+// Returns true if the pageserver has been started repeatedly in the last minute, on a node that reaches the object
+// store.
+bool keeps_crashing(const state::PageserverConfig& pageserver, const nodes::RecentReports& reports) {
+  const auto report = reports.find(pageserver.node);
+  if (report == reports.end() || report->second.store_silent_seconds >= kStoreSlowSeconds) return false;
+  return std::ranges::any_of(report->second.daemons, [&](const node::DaemonReport& each) {
+    return each.name == fmt::format("pageserver-{}", pageserver.id) && each.recent_starts >= 2;
+  });
+}
 
 Millis compute_retry_delay(unsigned failed) {
   return failed <= kQuickRetries ? kQuickRetryDelay
@@ -132,14 +144,19 @@ std::vector<placement::WaitingEndpoint> ComputeController::find_waiting(const st
     const state::PageserverConfig pageserver = cluster.config.pageserver_of(shard);
     const auto is_healthy = [&](const state::ShardConfig& each) {
       return !each.moving_to && can_write(storage.pageservers, each.pageserver) &&
-             reports.at(cluster.config.find_pageserver(each.pageserver)->node).store_silent_seconds < 2;
+             reports.at(cluster.config.find_pageserver(each.pageserver)->node).store_silent_seconds < kStoreSlowSeconds;
     };
-    const bool has_pageserver = std::ranges::all_of(cluster.config.find_tenant(endpoint->tenant)->shards, is_healthy);
+    const auto& shards = cluster.config.find_tenant(endpoint->tenant)->shards;
+    const bool has_pageserver = std::ranges::all_of(shards, is_healthy);
     const auto members =
         std::ranges::count_if(timeline->members, [&](uint64_t id) { return can_write(storage.safekeepers, id); });
+    const bool has_quorum = timeline->members.empty() || 2 * members > std::ssize(timeline->members);
     // With sandboxes, the safekeepers hold commits back for a pageserver that lags.
-    const bool has_safekeepers = (timeline->members.empty() || 2 * members > std::ssize(timeline->members)) &&
-                                 (has_pageserver || !cluster.config.isolation.enabled);
+    const bool has_safekeepers = has_quorum && (has_pageserver || !cluster.config.isolation.enabled);
+    const bool does_pageserver_crash = has_quorum && keeps_crashing(pageserver, reports) &&
+                                       std::ranges::all_of(shards, [&](const state::ShardConfig& each) {
+                                         return each.pageserver == pageserver.id ? !each.moving_to : is_healthy(each);
+                                       });
     const auto unreachable = std::ranges::count_if(timeline->members, [&](uint64_t id) {
       return reports.contains(node) && reports.at(node).unreachable.contains(fmt::format("safekeeper-{}", id));
     });
@@ -149,7 +166,7 @@ std::vector<placement::WaitingEndpoint> ComputeController::find_waiting(const st
                        seconds(endpoint->is_primary() ? health.page_wait_seconds : 0),
                        seconds(health.login_wait_seconds), has_safekeepers, has_pageserver,
                        !link_broken_at_.contains({node, pageserver.id}),
-                       2 * unreachable <= std::ssize(timeline->members)});
+                       2 * unreachable <= std::ssize(timeline->members), does_pageserver_crash});
   }
   return waiting;
 }

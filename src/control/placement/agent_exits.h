@@ -24,10 +24,14 @@ class AgentExits {
   static constexpr Millis kGapAfterStartMax{5000};
   // A series counts only for this long after each exit, because the cause may be gone although no client tries again.
   static constexpr Millis kRecent{5000};
+  // Only this much of the time between an exit and the next start counts, because no client may have waited in it.
+  static constexpr Millis kPauseMax{5000};
 
-  void record_exit(const Key& key, Millis now) {
+  // `began` is the time at which the failed start has begun.
+  void record_exit(const Key& key, Millis began, Millis now) {
     forget_ended(now);
-    Series& series = series_.try_emplace(key, Series{.first = now}).first->second;
+    Series& series = series_.try_emplace(key, Series{.last = now}).first->second;
+    series.wait += std::min(now - series.last, now - began + kPauseMax);
     series.last = now;
     series.end = now + kGapMax;
   }
@@ -38,18 +42,17 @@ class AgentExits {
       if (key.second == name) series.end = std::min(series.end, now + kGapAfterStartMax);
   }
 
-  // Returns the time from the first to the last exit of each series, or zero if its last exit is not recent.
+  // Returns the time that counts since the first exit of each series, or zero if its last exit is not recent.
   std::map<Key, Millis> login_waits(Millis now) {
     forget_ended(now);
     std::map<Key, Millis> waits;
-    for (const auto& [key, series] : series_)
-      waits[key] = now - series.last <= kRecent ? series.last - series.first : Millis();
+    for (const auto& [key, series] : series_) waits[key] = now - series.last <= kRecent ? series.wait : Millis();
     return waits;
   }
 
  private:
   struct Series {
-    Millis first{}, last{}, end{};
+    Millis wait{}, last{}, end{};
   };
 
   void forget_ended(Millis now) {

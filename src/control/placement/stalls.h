@@ -24,6 +24,9 @@ struct WaitingEndpoint {
   bool has_safekeepers = true;                      // True if most members of its timeline are up and can write.
   bool has_pageserver = true;                       // True if its pageserver is up and reaches the object store.
   bool reaches_pageserver = true, reaches_safekeepers = true;  // As the probes of its node show.
+  // True if the pageserver of `shard` keeps crashing, and all other storage is healthy. A read's wait then counts
+  // against that pageserver also while it restarts, because it may never be silent for long enough to count as down.
+  bool does_pageserver_crash = false;
 };
 
 struct Stuck {
@@ -45,14 +48,16 @@ class Stalls {
     for (const WaitingEndpoint& each : waiting) {
       const auto found = before.find(each.name);
       const bool continues = found != before.end() && found->second.node == each.node;
-      Period& period = periods_[each.name] = continues ? found->second : Period{each.node, each.pageserver, now, now};
+      Period& period = periods_[each.name] =
+          continues ? found->second : Period{each.node, each.pageserver, now, now, now};
       if (!each.has_safekeepers) period.safekeepers_since = now;
-      if (std::exchange(period.pageserver, each.pageserver) != each.pageserver || !each.has_pageserver ||
-          !each.has_safekeepers)
-        period.storage_since = now;
+      const bool has_moved = std::exchange(period.pageserver, each.pageserver) != each.pageserver;
+      const bool has_storage = each.has_pageserver && each.has_safekeepers;
+      if (has_moved || !has_storage) period.storage_since = now;
+      if (has_moved || !(has_storage || each.does_pageserver_crash)) period.shard_since = now;
       const Millis page_wait = std::min(each.page_wait, now - period.storage_since);
       // After a broken link, the endpoint moves first. The shard follows if no node reaches all pageservers.
-      if (page_wait >= kPageLimit * (each.reaches_pageserver ? 1 : 2))
+      if (std::min(each.page_wait, now - period.shard_since) >= kPageLimit * (each.reaches_pageserver ? 1 : 2))
         stuck.shards.emplace(each.shard, each.pageserver);
       if (std::min(each.commit_wait, now - period.safekeepers_since) >=
               kCommitLimit / (each.reaches_safekeepers ? 1 : 2) ||
@@ -65,7 +70,7 @@ class Stalls {
  private:
   struct Period {
     uint64_t node, pageserver;
-    Millis safekeepers_since, storage_since;
+    Millis safekeepers_since, storage_since, shard_since;
   };
   std::map<std::string, Period> periods_;
 };

@@ -45,6 +45,23 @@ TEST(Stalls, AShardMovesIfItsEndpointStaysBehindABrokenLink) {
   EXPECT_TRUE(judge_for(stalls, now, Stalls::kPageLimit, waiting).shards.contains({waiting.shard, 7}));
 }
 
+TEST(Stalls, TheRestartsOfAPageserverHideAStuckReadOnlyIfItDoesNotKeepCrashing) {
+  for (const bool crashes : {false, true}) {
+    Stalls stalls;
+    Millis now{};
+    WaitingEndpoint waiting{.name = "a", .page_wait = 1min, .does_pageserver_crash = crashes};
+    Stuck stuck;
+    for (int restart = 0; restart < 5; ++restart) {
+      waiting.has_pageserver = false;
+      judge_for(stalls, now, 3s, waiting);
+      waiting.has_pageserver = true;
+      stuck = judge_for(stalls, now, 9s, waiting);
+    }
+    EXPECT_EQ(stuck.shards.size(), crashes ? 1 : 0);
+    EXPECT_TRUE(stuck.endpoints.empty());
+  }
+}
+
 TEST(FailoverDelays, GrowOnlyWhileEachFailoverIsSoonFollowedByAFailure) {
   const Policy policy;
   FailoverDelays<int> delays;

@@ -9,7 +9,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.nodes import virtual_hosts
-from harness.zone_faults import ZoneFaults
+from harness.zone_faults import PORTS as FAULT_PORTS, ZoneFaults, repeating
 from harness.zones import ViaProxy, three_zones
 from test_node_life import capture_between_hosts
 
@@ -61,16 +61,39 @@ def test_each_kind_of_process_is_restarted_after_a_crash(cluster):
     assert stored_values(cluster) == list(range(len(DAEMONS) + 1))
 
 
+def replace_program(host, name, commands):
+    """Replaces a program on this host with shell commands, in which $original is the program."""
+    host.run("sh", "-c", f"touch {name} && mount --bind {virtual_hosts.PROGRAMS / name} {name}")
+    script = host.disk / f"{name}.sh"
+    script.write_text(f"#!/bin/sh\noriginal={virtual_hosts.HOME / name}\n{commands}\n")
+    script.chmod(0o755)
+    host.run("mount", "--bind", script.name, virtual_hosts.PROGRAMS / name)
+
+
 def test_an_endpoint_leaves_a_node_on_which_its_agent_takes_long_to_crash(cluster):
     host = cluster.host_of_endpoint(cluster.main)
-    agent = host.disk / "failing_agent"
-    agent.write_text("#!/bin/sh\nsleep 4\nexit 1\n")
-    agent.chmod(0o755)
-    host.run("mount", "--bind", agent.name, virtual_hosts.PROGRAMS / "compute_ctl")
+    replace_program(host, "compute_ctl", "sleep 4; exit 1")
     ZoneFaults(cluster, None).signal(host, "agent", "KILL")
     insert_eventually(ViaProxy(cluster.main, host), 1)
     assert cluster.host_of_endpoint(cluster.main) is not host
     assert stored_values(cluster) == [0, 1]
+
+
+def test_a_shard_leaves_a_pageserver_that_keeps_crashing_before_it_has_caught_up(cluster):
+    """Each restart is too short for the pageserver to count as down."""
+    faults, host = ZoneFaults(cluster, None), host_of_pageserver(cluster)
+    other = faults.others(host)[0]
+    cluster.helium("endpoint", "move", cluster.main.endpoint_id, other.name)
+    proxy = ViaProxy(cluster.main, other)
+    replace_program(host, "pageserver", 'sleep 2; exec $original "$@"')
+    host.run("nft", "add table inet t; add chain inet t c { type filter hook output priority 0; };"
+                    f"add rule inet t c tcp dport {FAULT_PORTS['wal']} drop")
+    insert_eventually(proxy, 1)
+    faults.signal(other, "agent", "KILL")  # The next start needs a pageserver that has row 1.
+    with repeating(lambda: faults.signal(host, "pageserver", "KILL"), 12):
+        insert_eventually(proxy, 2)
+        wait_until(lambda: host_of_pageserver(cluster) is not host, 60, "the shard's new node in the status", 0.3)
+    assert stored_values(cluster) == [0, 1, 2]
 
 
 def test_the_loss_of_a_proxy_node_ends_only_its_sessions_and_frees_their_locks(cluster):

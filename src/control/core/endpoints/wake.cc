@@ -66,8 +66,9 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
   if (is_exiting && !wait_for_compute_exit(cluster, endpoint, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
   const auto start = [&] {
+    const auto began = std::chrono::steady_clock::now();
     Status result = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
-    record_start(node_of(cluster.config, endpoint), name, result);
+    record_start(node_of(cluster.config, endpoint), name, began, result);
     return result;
   };
   Status started = start();

@@ -18,8 +18,8 @@ HELIUM_FIELDS(WakeFailure, at, is_repeated)
 Mutex agent_exits_mutex;
 placement::AgentExits agent_exits GUARDED_BY(agent_exits_mutex);
 
-placement::Millis steady_now() {
-  return std::chrono::duration_cast<placement::Millis>(std::chrono::steady_clock::now().time_since_epoch());
+placement::Millis to_millis(std::chrono::steady_clock::time_point time) {
+  return std::chrono::duration_cast<placement::Millis>(time.time_since_epoch());
 }
 
 }  // namespace
@@ -44,17 +44,19 @@ std::vector<std::string> find_failing_wakes(const state::Cluster& cluster) {
   return names;
 }
 
-void record_start(state::NodeId node, const std::string& name, const Status& started) {
+void record_start(state::NodeId node, const std::string& name, std::chrono::steady_clock::time_point began,
+                  const Status& started) {
   const MutexLock lock(agent_exits_mutex);
+  const placement::Millis now = to_millis(std::chrono::steady_clock::now());
   if (started)
-    agent_exits.record_start(name, steady_now());
+    agent_exits.record_start(name, now);
   else if (started.error().code == ErrorCode::kInternal)
-    agent_exits.record_exit({node, name}, steady_now());
+    agent_exits.record_exit({node, name}, to_millis(began), now);
 }
 
 std::map<placement::AgentExits::Key, placement::Millis> find_exiting_agents() {
   const MutexLock lock(agent_exits_mutex);
-  return agent_exits.login_waits(steady_now());
+  return agent_exits.login_waits(to_millis(std::chrono::steady_clock::now()));
 }
 
 }  // namespace helium::control

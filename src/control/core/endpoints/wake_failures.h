@@ -14,9 +14,10 @@ void record_wake(const state::Cluster& cluster, const state::Endpoint& endpoint,
 // Returns the names of the endpoints whose wakes have failed repeatedly, and last in the past minutes.
 std::vector<std::string> find_failing_wakes(const state::Cluster& cluster);
 
-// These functions use the process's placement::AgentExits, and are thread safe. The first one takes the result of each
-// start that a wake attempts, and the second one returns AgentExits::login_waits().
-void record_start(state::NodeId node, const std::string& name, const Status& started);
+// Tells the process's placement::AgentExits about a start that a wake has just attempted. Thread safe.
+void record_start(state::NodeId node, const std::string& name, std::chrono::steady_clock::time_point began,
+                  const Status& started);
+// Returns its login_waits(). Thread safe.
 std::map<placement::AgentExits::Key, placement::Millis> find_exiting_agents();
 
 }  // namespace helium::control
