@@ -388,6 +388,41 @@ TEST(TimelineResidency, TimelineWithAWriterIsNotEvicted) {
   EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
 }
 
+// Calls a function once, just before the next file is opened for reading.
+class InterruptedDisk : public PowerFailureDisk {
+ public:
+  Result<std::unique_ptr<OpenFile>> open_file(const fs::path& path, Access access) override {
+    if (access == Access::kRead && before_read) std::exchange(before_read, nullptr)();
+    return PowerFailureDisk::open_file(path, access);
+  }
+  std::function<void()> before_read;
+};
+
+TEST(TimelineResidency, AnEvictionThatAnotherChangeOvertakesDoesNotFail) {
+  for (const bool is_deleted : {true, false}) {
+    TestTimeline fixture;
+    const auto disk = std::make_shared<InterruptedDisk>();
+    ASSERT_TRUE(fixture.open(disk));
+    ASSERT_TRUE(fixture.elect());
+    ASSERT_TRUE(fixture.write(1000));
+    ASSERT_TRUE(fixture.timeline->wal().unload());
+    disk->before_read = [&] {
+      if (!is_deleted) return (void)fixture.timeline->evictor().evict();
+      fixture.timeline->stop();
+      fs::remove_all(fixture.dir());
+    };
+    const Status evicted = fixture.timeline->evictor().evict();
+    EXPECT_FALSE(disk->before_read);
+    if (is_deleted) {
+      ASSERT_FALSE(evicted);
+      EXPECT_EQ(evicted.error().code, ErrorCode::kCanceled);
+    } else {
+      EXPECT_TRUE(evicted);
+      fixture.check_nothing_is_lost();
+    }
+  }
+}
+
 TEST(TimelineResidency, CleanlyClosedWalIsNotReadBeforeItsFirstUse) {
   TestTimeline fixture;
   fixture.store.reset();

@@ -32,7 +32,7 @@ Status WalEvictor::check_in_store(Lsn from, Lsn to) const {
 
 Status WalEvictor::evict() {
   CHECK(context_.archive);
-  const uint64_t safekeeper_id = context_.constants.safekeeper_id, epoch = wal_.files_epoch();
+  const uint64_t epoch = wal_.files_epoch();
   TimelineView closed;
   {
     const MutexLock write_lock(wal_.write_mutex);
@@ -42,33 +42,34 @@ Status WalEvictor::evict() {
     closed = state_.view();
     if (closed.residency != Residency::kClosed) return {};  // Already evicted.
   }
-  // Step 1: make sure that the finished segments are in the store, and save the rest in a compressed file.
-  const Lsn flush_lsn = closed.flush_lsn;
-  HELIUM_TRY(check_in_store(segment_begin(closed.local_start_lsn), segment_begin(flush_lsn)));
-  std::string partial_name;
-  Status written;
-  if (flush_lsn != closed.start_lsn && pg::wal_segment_offset(flush_lsn) != 0) {
-    Bytes content(pg::wal_segment_offset(flush_lsn));
-    HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
-    HELIUM_TRY(check_records(content, segment_begin(flush_lsn), closed.start_lsn));
-    const PartialSegmentName name{.segno = pg::wal_segment_number(flush_lsn),
-                                  .log_term = closed.log_term,
-                                  .flush_lsn = flush_lsn,
-                                  .commit_lsn = closed.commit_lsn,
-                                  .crc = crc32c(content),
-                                  .safekeeper_id = safekeeper_id};
-    partial_name = to_string(name);
-    written = context_.disk().replace_file(wal_.compressed_partial_path(partial_name), compress_wal(content));
-  }
+  const Result<std::string> partial_name = prepare_eviction(closed);
   const MutexLock write_lock(wal_.write_mutex);
   HELIUM_TRY(state_.check_running());
   // The timeline may have been written meanwhile. If it is closed and still has the same flush_lsn and log term, the
   // file matches its WAL. Otherwise a later eviction removes the file.
   const TimelineView current = state_.view();
-  if (wal_.storage() || current.flush_lsn != flush_lsn || current.log_term != closed.log_term) return {};
+  if (wal_.storage() || current.flush_lsn != closed.flush_lsn || current.log_term != closed.log_term) return {};
   if (wal_.files_epoch() != epoch) return {};  // After another eviction, a reopening may have removed the file.
-  HELIUM_TRY(written);  // Only now is it an error, because a deletion or a reopening removes the temporary file.
-  return finish_eviction(partial_name);
+  HELIUM_TRY(partial_name);  // Only now is it an error, because each of the changes above may have removed files.
+  return finish_eviction(*partial_name);
+}
+
+Result<std::string> WalEvictor::prepare_eviction(const TimelineView& closed) {
+  // Step 1: make sure that the finished segments are in the store, and save the rest in a compressed file.
+  const Lsn flush_lsn = closed.flush_lsn;
+  HELIUM_TRY(check_in_store(segment_begin(closed.local_start_lsn), segment_begin(flush_lsn)));
+  if (flush_lsn == closed.start_lsn || pg::wal_segment_offset(flush_lsn) == 0) return std::string();
+  Bytes content(pg::wal_segment_offset(flush_lsn));
+  HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
+  HELIUM_TRY(check_records(content, segment_begin(flush_lsn), closed.start_lsn));
+  const std::string name = to_string(PartialSegmentName{.segno = pg::wal_segment_number(flush_lsn),
+                                                        .log_term = closed.log_term,
+                                                        .flush_lsn = flush_lsn,
+                                                        .commit_lsn = closed.commit_lsn,
+                                                        .crc = crc32c(content),
+                                                        .safekeeper_id = context_.constants.safekeeper_id});
+  HELIUM_TRY(context_.disk().replace_file(wal_.compressed_partial_path(name), compress_wal(content)));
+  return name;
 }
 
 Status WalEvictor::finish_eviction(const std::string& partial_object) {

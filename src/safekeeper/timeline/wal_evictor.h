@@ -37,6 +37,8 @@ class WalEvictor {
  private:
   // Checks that the object store has all whole segments in the range, except expired ones.
   Status check_in_store(Lsn from, Lsn to) const;
+  // Returns the name of the file with the partial last segment, which is empty if there is no such segment.
+  Result<std::string> prepare_eviction(const TimelineView& closed);
   Status finish_eviction(const std::string& partial_object) REQUIRES(wal_.write_mutex);
   Status mark_evicted_at(const WalHorizon& horizon, ByteView partial_segment) REQUIRES(wal_.write_mutex);
 

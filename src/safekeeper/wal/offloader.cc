@@ -94,6 +94,7 @@ void Offloader::unload_if_idle(Timeline& timeline, const RetentionInputs& inputs
 }
 
 void Offloader::on_failure(const Timeline& timeline, const char* log_message, const Error& error, State& state) {
+  if (timeline.stopping()) return;  // Its deletion may have removed the files.
   const bool is_permanent = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kInvalid;
   state.backoff = is_permanent ? kOffloadBackoff.max : kOffloadBackoff.next(state.backoff);
   state.retry_at = time_.now() + state.backoff;
