@@ -52,7 +52,7 @@ def test_one_scan_copies_no_large_table_and_endpoints_share_a_budget(make_small_
     with main.connect() as session:
         wide_table(session, "t", pages)
         session.execute("CREATE INDEX ON t (i)")
-        session.execute("VACUUM t")
+        session.execute("VACUUM ANALYZE t")  # VACUUM alone does not flush its WAL, so the branch could miss its end.
     cluster.branch("child")
     child = cluster.endpoint("child", "child", settings={"autovacuum": "off", "shared_buffers": "8MB"})
 
