@@ -6,13 +6,16 @@
 namespace helium::diff::rows {
 namespace {
 
-// A partitioned table has no attmissingval of its own, and a rewrite clears that of a partition.
+// A partitioned table has no attmissingval of its own, and a rewrite clears that of a partition. If the partitions
+// differ, this takes the least text, so that it agrees with the generated ADD COLUMN (CatalogIndex::missing_value()).
 Value fill_value(const std::string& column_name, const std::vector<const RelationFacts*>& leaves) {
+  Value least;
   for (const RelationFacts* leaf : leaves) {
     const ColumnFacts* const column = leaf->column_named(column_name);
-    if (column != nullptr && column->missing_value) return column->missing_value;
+    if (column != nullptr && column->missing_value && (!least || column->missing_value < least))
+      least = column->missing_value;
   }
-  return std::nullopt;
+  return least;
 }
 
 // Returns the positions of a key's columns in `attnums`, or nothing if one is not there.

@@ -146,6 +146,16 @@ ObjectId Catalog::find_relation(uint32_t oid) const {
   return kNone;
 }
 
+std::vector<ObjectId> Catalog::ancestors_of(ObjectId table) const {
+  std::vector<ObjectId> found{table};
+  for (size_t i = 0; i < found.size(); ++i) {
+    const Object& child = objects[found[i]];
+    for (const ObjectId id : child.has("inherits") ? child.dependencies : std::vector{child.link})
+      if (id != kNone && objects[id].kind == Kind::kTable && std::ranges::count(found, id) == 0) found.push_back(id);
+  }
+  return {found.begin() + 1, found.end()};
+}
+
 CatalogIndex::CatalogIndex(const Catalog& indexed)
     : catalog(indexed), parts(indexed.size()), dependents(indexed.size()), linked(indexed.size()) {
   for (ObjectId id = 0; id < catalog.size(); ++id) {
@@ -179,12 +189,24 @@ std::vector<ObjectId> CatalogIndex::partition_tree(ObjectId table) const {
   return tree;
 }
 
-std::optional<std::string> CatalogIndex::missing_value(ObjectId column) const {
+std::optional<std::string> CatalogIndex::missing_value(ObjectId column, const std::set<ObjectId>& left_out) const {
+  std::optional<std::string> least;
   for (const ObjectId table : partition_tree(catalog[column].parent)) {
+    ObjectId above = table;
+    while (above != catalog[column].parent && !left_out.contains(above)) above = catalog[above].link;
+    if (above != catalog[column].parent) continue;
     const ObjectId id = find_part(table, Kind::kColumn, catalog[column].name);
-    if (id != kNone && catalog[id].has_detail("missing")) return catalog[id].detail("missing");
+    if (id != kNone && catalog[id].has_detail("missing") && (!least || catalog[id].detail("missing") < *least))
+      least = catalog[id].detail("missing");
   }
-  return std::nullopt;
+  return least;
+}
+
+bool CatalogIndex::has_ancestor_with_other_value(ObjectId column) const {
+  return std::ranges::any_of(catalog.ancestors_of(catalog[column].parent), [&](ObjectId table) {
+    const ObjectId id = find_part(table, Kind::kColumn, catalog[column].name);
+    return id != kNone && missing_value(id) != missing_value(column);
+  });
 }
 
 ObjectId CatalogIndex::parent_column(ObjectId column) const {

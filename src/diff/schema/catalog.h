@@ -10,6 +10,7 @@
 #include <map>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -105,6 +106,8 @@ struct Catalog {
   ObjectId schema_of(ObjectId id) const;
   ObjectId root_of(ObjectId table) const;      // the top of its partition tree, which may be the table itself
   ObjectId find_relation(uint32_t oid) const;  // a table or a sequence. This takes linear time.
+  // Returns the tables that a table is a partition of or inherits from, at any level.
+  std::vector<ObjectId> ancestors_of(ObjectId table) const;
 
   bool operator==(const Catalog&) const = default;
 };
@@ -117,8 +120,11 @@ struct CatalogIndex {
   std::vector<ObjectId> partition_tree(ObjectId table) const;  // the table and its partitions, parents first
   ObjectId parent_column(ObjectId column) const;               // the one that it is inherited from, or kNone
   // Returns the attmissingval of a column, which is the value that ADD COLUMN gave to the existing rows. For a
-  // partitioned table, it is that of the first partition that has one.
-  std::optional<std::string> missing_value(ObjectId column) const;
+  // partitioned table, it is the least text among its partitions, as is DiffColumn::fill. The partitions in
+  // `left_out` do not count, and neither do their own partitions.
+  std::optional<std::string> missing_value(ObjectId column, const std::set<ObjectId>& left_out = {}) const;
+  // Returns whether a table that the column is inherited from, at any level, has another attmissingval for it.
+  bool has_ancestor_with_other_value(ObjectId column) const;
 
   const Catalog& catalog;
   std::vector<std::vector<ObjectId>> parts;  // ordered by kind, number and name

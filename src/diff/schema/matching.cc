@@ -278,8 +278,11 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
     const ObjectId old = matching.to_a[id];
     const std::string& file = b[id].detail("file");  // A new table's file has the number of its OID.
     if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != file &&
-        (fork->is_linear || file != std::to_string(b[id].oid)))
-      tables.insert(b.root_of(id));
+        (fork->is_linear || file != std::to_string(b[id].oid))) {
+      // The statement has named the root of the table's tree at that time.
+      tables.insert({b.root_of(id), matching.to_b[a.root_of(old)]});
+      if (comparison.differs(old, "link") || comparison.differs(old, "partition bound")) tables.insert(id);
+    }
   }
   for (ObjectId id = 0; id < b.size(); ++id) {
     const ObjectId old = matching.to_a[id];
@@ -296,6 +299,27 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
                                  !comparison.changed_properties(old).empty();
     b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";
   }
+}
+
+bool has_left_its_tree(const Comparison& comparison, ObjectId id) {
+  const auto& [a, b, matching] = comparison;
+  if (a[id].kind != Kind::kTable || a[id].link == kNone) return false;
+  const ObjectId table = matching.to_b[id], root = matching.to_b[a.root_of(id)];
+  return root != kNone && (table == kNone || b.root_of(table) != b.root_of(root));
+}
+
+std::set<ObjectId> find_placed_tables(const Comparison& comparison) {
+  std::set<ObjectId> tables;
+  for (ObjectId id = 0; id < comparison.b.size(); ++id) {
+    const Object& table = comparison.b[id];
+    const ObjectId old = comparison.matching.to_a[id];
+    if (table.kind != Kind::kTable) continue;
+    if (old == kNone ? table.link != kNone || table.has("inherits")
+                     : comparison.differs(old, "link") || comparison.differs(old, "partition bound") ||
+                           comparison.differs(old, "inherits"))
+      tables.insert(id);
+  }
+  return tables;
 }
 
 bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id) {

@@ -76,6 +76,12 @@ struct Comparison {
 // something else explains the new row, "perhaps on both sides" if A has a new row too, and otherwise "yes".
 void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork);
 
+// Returns whether an object of A is a partition that B has dropped or detached from its root, although B has that root.
+bool has_left_its_tree(const Comparison& comparison, ObjectId id);
+
+// Returns the tables of B that have other parents or bounds than in A, or that are new and have a parent.
+std::set<ObjectId> find_placed_tables(const Comparison& comparison);
+
 // Returns whether the columns or enum values that an object has on both sides are in a different order.
 bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id);
 

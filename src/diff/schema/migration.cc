@@ -92,6 +92,8 @@ void Migrator::decide() {
   for (bool again = true; std::exchange(again, false);)
     for (const TextChange& change : text_changes) again |= protect_values(change);
   check_columns_of_names();
+  check_inherited_columns();
+  if (!options_.has_only_known_rows) placed_tables_ = find_placed_tables(original_);
   for (ObjectId id = 0; id < a_.size(); ++id) {
     if (a_[id].kind != Kind::kTable || removed_[id]) continue;
     const std::vector<ObjectId> columns = b_index_.parts_of(matching_.to_b[id], Kind::kColumn);
@@ -111,8 +113,10 @@ void Migrator::decide() {
 }
 
 void Migrator::choose_text_columns() {
+  // A table that is attached later is converted by a statement of its own.
   const auto topmost = [&](ObjectId column) {
-    while (b_index_.parent_column(column) != kNone) column = b_index_.parent_column(column);
+    while (!is_new(column) && follows_parent(matching_.to_a[column]) && b_index_.parent_column(column) != kNone)
+      column = b_index_.parent_column(column);
     return column;
   };
   const auto needs_its_type = [&](ObjectId other) { return b_[other].has("identity") || b_[other].has("generated"); };
@@ -187,6 +191,31 @@ void Migrator::check_columns_of_names() {
         report(b_, matching_.to_b[column],
                fmt::format("its values may refer to {}, which must be dropped and created again", a_.describe(id)));
     }
+  }
+}
+
+// The scripts change an inherited column only through its parent. B can have changed it alone, with ONLY or while its
+// table had left the parent.
+void Migrator::check_inherited_columns() {
+  const Matching& matching = original_.matching;
+  for (ObjectId id = 0; id < b_.size(); ++id) {
+    if (!is_table_column(b_, id) || is_new(b_[id].parent)) continue;
+    const ObjectId old = matching.to_a[id];
+    if (old == kNone && b_[b_[id].parent].has("inherits") && is_inherited(b_[id]) &&
+        !b_[id].has_detail("only inherited"))
+      report(b_, id, "it was added both to its table and to a parent");
+    if (old == kNone || !follows_parent(old)) continue;
+    bool has_parent = false, keeps_parent = false;
+    for (const ObjectId table : a_.ancestors_of(a_[old].parent)) {
+      const ObjectId inherited = a_index_.find_part(table, Kind::kColumn, a_[old].name);
+      has_parent |= inherited != kNone;
+      if (inherited == kNone || matching.to_b[inherited] == kNone) continue;
+      keeps_parent = true;
+      if (b_[matching.to_b[inherited]].name != b_[id].name)
+        report(b_, id, "it now inherits from another column than before");
+    }
+    if (has_parent && !keeps_parent && a_[old].has_detail("only inherited"))
+      report(b_, id, "it remains although the column that it inherited from was dropped");
   }
 }
 

@@ -34,20 +34,6 @@ const std::string& base_type_of(const Catalog& catalog, ObjectId id) {
   return catalog[id].get("type");
 }
 
-// Returns whether a table that the column is inherited from, at any level, has another attmissingval for it.
-bool has_ancestor_with_other_value(const CatalogIndex& index, ObjectId column) {
-  const Catalog& catalog = index.catalog;
-  std::vector<ObjectId> columns{column};
-  for (size_t i = 0; i < columns.size(); ++i) {
-    if (index.missing_value(columns[i]) != index.missing_value(column)) return true;
-    for (const ObjectId table : catalog[catalog[columns[i]].parent].dependencies) {
-      const ObjectId id = index.find_part(table, Kind::kColumn, catalog[column].name);
-      if (id != kNone && std::ranges::find(columns, id) == columns.end()) columns.push_back(id);
-    }
-  }
-  return false;
-}
-
 }  // namespace
 
 bool converts_by_assignment(const std::string& from, const std::string& to) {
@@ -205,13 +191,19 @@ bool Migrator::is_added_by_parent(ObjectId column) const {
   return is_inherited(b_[column]) && table != kNone && (current_[table].link != kNone || a_[table].has("inherits"));
 }
 
+// Returns the value that the rows had in B when the column was added. A table that was attached later has its own
+// value, which says nothing about the unknown rows of the other partitions.
+std::optional<std::string> Migrator::value_of_old_rows(ObjectId column) const {
+  return b_[column].has("generated") ? std::nullopt : b_index_.missing_value(column, placed_tables_);
+}
+
 // The existing rows get the value that they have in B, which can differ from the column's present default.
 void Migrator::add_column(ObjectId column) {
   const Object& object = b_[column];
-  const std::optional<std::string> missing = object.has("generated") ? std::nullopt : b_index_.missing_value(column);
+  const std::optional<std::string> missing = value_of_old_rows(column);
   if (is_added_by_parent(column)) {
     if (options_.has_only_known_rows && b_[object.parent].has("inherits") && !object.has("generated") &&
-        has_ancestor_with_other_value(b_index_, column))
+        b_index_.has_ancestor_with_other_value(column))
       emit(fmt::format("UPDATE ONLY {} SET {} = {}", b_.full_name(object.parent), identifier(object.name),
                        quote_literal(missing)));
     return;
@@ -232,6 +224,13 @@ void Migrator::add_column(ObjectId column) {
   }
   emit(statement + " DEFAULT " + quote_literal(missing));
   emit(alter_column(b_, column) + " DROP DEFAULT");
+  // That statement also affects a child that already had a column with this name.
+  for (ObjectId id = 0; id < b_.size() && has_children; ++id) {
+    if (b_[id].kind == Kind::kDefault && exists_[id] && b_[b_[id].parent].name == object.name &&
+        b_[b_[b_[id].parent].parent].has("inherits") &&
+        std::ranges::count(b_.ancestors_of(b_[b_[id].parent].parent), object.parent) > 0)
+      emit(create_statement(b_index_, id));
+  }
 }
 
 void Migrator::alter(ObjectId id) {
@@ -392,8 +391,7 @@ void Migrator::fill_column(ObjectId column) {
   const Object& object = b_[column];
   if (options_.has_only_known_rows || !is_new(column) || is_new(object.parent) || is_inherited(object)) return;
   if (!object.has("not null") && !object.has_detail("filled")) return;
-  if (b_[object.parent].kind != Kind::kTable || b_index_.parts[column].empty() || b_index_.missing_value(column))
-    return;
+  if (b_[object.parent].kind != Kind::kTable || b_index_.parts[column].empty() || value_of_old_rows(column)) return;
   const std::string table = b_.full_name(object.parent);
   const bool is_forced = a_[matching_.to_a[object.parent]].has("force row security");
   if (is_forced) emit(fmt::format("ALTER TABLE {} NO FORCE ROW LEVEL SECURITY", table));

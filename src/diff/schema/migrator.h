@@ -5,6 +5,7 @@
 
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -26,6 +27,7 @@ class Migrator {
   bool needs_replacing(ObjectId id) const;
   bool protect_values(const TextChange& change);
   void check_columns_of_names();
+  void check_inherited_columns();
   void remove(ObjectId id);
   void remove_dependent(ObjectId id, ObjectId needed);
   void retype(ObjectId column);
@@ -53,6 +55,7 @@ class Migrator {
   void ensure_prerequisites(ObjectId id);
   void create(ObjectId id);
   void create_table(ObjectId table);
+  std::optional<std::string> value_of_old_rows(ObjectId column) const;
   void add_column(ObjectId column);
   void alter(ObjectId id);
   void alter_column_type(ObjectId column);
@@ -92,6 +95,7 @@ class Migrator {
   std::vector<ObjectId> new_materialized_views_;  // in dependency order
   std::set<ObjectId> has_not_null_;               // the columns that set_not_null() has handled
   std::vector<ObjectId> default_privileges_;      // of A
+  std::set<ObjectId> placed_tables_;              // find_placed_tables(), unless all rows are known
   std::set<ObjectId> revoked_tables_;             // REVOKE on a table also affects its columns.
   int temporary_names_ = 0;
   bool has_routines_ = false;

@@ -144,15 +144,23 @@ std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_vie
 void SchemaMerge::check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const {
   const Catalog &source = source_.b, &migrated = actual.b;
   const CatalogIndex base_index(source_.a), source_index(source), target_index(merged_.a), migrated_index(migrated);
+  // The diff has each separate partition as a table of its own, and its value does not count for its root.
+  const std::set<uint32_t> separate = find_separate_partitions(source_, selection_).b;
+  const std::set<ObjectId> placed = find_placed_tables(source_);
+  std::set<ObjectId> placed_in_target;
+  for (const ObjectId id : placed)
+    if (from_source_[id] != kNone) placed_in_target.insert(actual.matching.to_b[from_source_[id]]);
   for (ObjectId id = 0; id < source.size(); ++id) {
     const Object& column = source[id];
     if (column.kind != Kind::kColumn || !holds_data(source, id) || source_.matching.to_a[id] != kNone) continue;
     const ObjectId base_table = source_.matching.to_a[column.parent], merged = from_source_[id];
-    if (base_table == kNone || merged == kNone || source[column.parent].link != kNone) continue;
+    if (base_table == kNone || merged == kNone) continue;
+    if (source[column.parent].link != kNone && !separate.contains(source[column.parent].oid)) continue;
     const ObjectId found = actual.matching.to_b[merged];
     const ObjectId target_table = merged_.matching.to_a[merged_.b[merged].parent];
     if (found == kNone || target_table == kNone) continue;
-    const std::optional<std::string> wanted = source_index.missing_value(id), got = migrated_index.missing_value(found);
+    const std::optional<std::string> wanted = source_index.missing_value(id, placed),
+                                     got = migrated_index.missing_value(found, placed_in_target);
     if (wanted == got) continue;
 
     // A rewrite stores the value in each row and clears attmissingval, so the value cannot be compared here.

@@ -80,6 +80,7 @@ class SchemaMerge::Builder {
     for (const auto& [id, merged] : has_equal_text_) compare_dependencies(id, merged);
     order_enum_values();
     compare_columns_of_new_tables();
+    rename_inherited_columns();
     keep_needed_objects();
     find_duplicate_names();
     finish();
@@ -312,6 +313,19 @@ class SchemaMerge::Builder {
           std::ranges::count_if(theirs, [&](ObjectId column) { return from_source_[column] < target_.size(); });
       if (shared < ours.size() && shared < theirs.size())
         conflict(source_, id, "Both sides created {}, with different columns.");
+    }
+  }
+
+  // The target's own partitions and children get the names that the source has given to the columns of their parents.
+  void rename_inherited_columns() {
+    for (ObjectId id = 0; id < target_.size(); ++id) {
+      if (!is_table_column(target_, id) || !is_inherited(target_[id]) || in_target_.matching.to_a[id] != kNone)
+        continue;
+      for (const ObjectId table : target_.ancestors_of(target_[id].parent)) {
+        const ObjectId column = target_index_.find_part(table, Kind::kColumn, target_[id].name);
+        if (column != kNone && merged_[column].name != target_[id].name)
+          merged_.objects[id].name = merged_[column].name;
+      }
     }
   }
 

@@ -7,6 +7,7 @@
 #include "common/base/text/json.h"
 #include "diff/base/queries.h"
 #include "diff/merge/risks/keys_reused_in_target.h"
+#include "diff/merge/risks/table_trees.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
 #include "diff/merge/rows/target_table.h"
@@ -251,16 +252,24 @@ Status check_changes_of_replaced_rows(Session& session, const MergeInput& input,
 Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome) {
   const ForeignKeysByTable foreign_keys = merge.has_changes() ? group_foreign_keys(merge) : ForeignKeysByTable();
+  // A row can have moved to any table of its partition tree, in the base, in the source or in the target.
+  const auto roots_of = [&](const StagedTable& table) {
+    std::set<uint32_t> roots = find_roots_in_target(merge, table.changes());
+    roots.insert(table.layout().root_oid);
+    return roots;
+  };
   std::set<uint32_t> roots_with_inserts;
   for (const StagedTable& table : tables)
-    if (table.outcome().writes.inserted > 0) roots_with_inserts.insert(table.layout().root_oid);
+    if (table.outcome().writes.inserted > 0) roots_with_inserts.merge(roots_of(table));
   for (const StagedTable& table : tables) {
     const TableLayout& layout = table.layout();
     const WriteCounts& writes = table.outcome().writes;
     if (!layout.has_key) continue;
-    if (writes.deleted > 0)
-      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, roots_with_inserts.contains(layout.root_oid),
-                                            outcome));
+    if (writes.deleted > 0) {
+      const bool has_inserts =
+          std::ranges::any_of(roots_of(table), [&](uint32_t root) { return roots_with_inserts.contains(root); });
+      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, has_inserts, outcome));
+    }
     if (writes.deleted > 0 && writes.inserted > 0) {
       HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_change_of_moved_row()));
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);

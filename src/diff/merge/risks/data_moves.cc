@@ -33,6 +33,7 @@ class MoveFinder {
     }
     for (const DiffTable& changes : diff_.summary().tables)
       if (changes.b && tables.contains(changes.b->oid)) HELIUM_TRY(examine_table(changes, tables[changes.b->oid]));
+    examine_removed_partitions(tables);
     for (const ObjectId column : signs_.retyped_columns) {
       const schema::Object& old = base_[in_base(column)];
       const bool is_converted = result_.converted_columns.contains(column);
@@ -53,6 +54,25 @@ class MoveFinder {
 
   void add(DataMove::Kind kind, ObjectId base_table, const std::string& verb, ObjectId id) {
     result_.moves.push_back({kind, base_table, verb + " " + source_.describe(id)});
+  }
+
+  // The rows of a dropped partition may be in any table, like those of a dropped table. A detached partition keeps its
+  // rows, so only copies in its former tree matter.
+  void examine_removed_partitions(const std::map<uint32_t, ObjectId>& tables) {
+    std::set<ObjectId> roots_with_inserts;
+    std::set<uint32_t> tables_with_deletes;
+    for (const DiffTable& changes : diff_.summary().tables) {
+      if (changes.a && changes.deleted > 0) tables_with_deletes.insert(changes.a->oid);
+      if (changes.b && changes.inserted > 0 && tables.contains(changes.b->oid))
+        roots_with_inserts.insert(source_.root_of(tables.at(changes.b->oid)));
+    }
+    for (ObjectId id = 0; id < base_.size() && !roots_with_inserts.empty(); ++id) {
+      if (!schema::has_left_its_tree(comparison_, id) || base_[id].has("partition key")) continue;
+      const ObjectId root = source_.root_of(comparison_.matching.to_b[base_.root_of(id)]);
+      if (comparison_.matching.to_b[id] == kNone ? tables_with_deletes.contains(base_[id].oid)
+                                                 : roots_with_inserts.contains(root))
+        result_.moves.push_back({DataMove::Kind::kMoved, id, "may have moved the rows of " + base_.describe(id)});
+    }
   }
 
   Status examine_table(const DiffTable& changes, ObjectId table) {

@@ -21,6 +21,7 @@ struct DataMove {
     kRenamed,      // A renamed column has other values in `rows` rows.
     kFilled,       // A new column has values in old rows.
     kNewTable,     // A new table has rows.
+    kMoved,        // A partition was dropped or detached, and inserted rows may be copies of its rows.
     kChangedRows,  // Rows were changed together with a constraint, a default or the like.
   };
 

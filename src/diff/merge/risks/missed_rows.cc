@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "diff/base/queries.h"
+#include "diff/merge/risks/table_trees.h"
 #include "diff/merge/rows/row_sql.h"
 #include "diff/schema/sql_text.h"
 
@@ -61,6 +62,7 @@ std::string find_shared_addition(const schema::SchemaMerge& merge) {
 }  // namespace
 
 Status MissedRows::check(Outcome& outcome) {
+  if (input_.bug != MergeBug::kIgnoresDataMoves) check_table_trees(input_, summary_, merge_, outcome);
   if (!input_.migration.empty() && !input_.merges_rows) return {};
   if (!input_.merges_rows) {
     check_schema_without_rows(outcome);
@@ -116,7 +118,8 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
   for (const DataMove& move : moves_.moves) {
     if (move.kind != DataMove::Kind::kRetyped && outcome.moves_left_out.size() < kMaxListEntries)
       outcome.moves_left_out.push_back(move.text);
-    if (move.kind == DataMove::Kind::kConverted || (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
+    if (move.kind == DataMove::Kind::kConverted || move.kind == DataMove::Kind::kMoved ||
+        (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
       texts.push_back(move.text);
   }
   for (const NotCompared& entry : summary_.not_compared) {
@@ -132,21 +135,22 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
             .hint = kUseMigration});
 }
 
-// An undo runs no statements of a user, so only its conversions can miss rows.
+// An undo runs no statements of a user, so only its conversions and its moves between partitions can miss rows.
 Status MissedRows::check_moves_of_source(Outcome& outcome) {
   for (const PartialEffect& effect : input_.partial_effects)
     if (!effect.move.empty() && effect.branch_id != input_.target_branch_id) texts_.push_back(effect.move);
   bool may_read_any_table = !texts_.empty();
   for (const DataMove& move : moves_.moves) {
     const bool is_conversion = move.kind == DataMove::Kind::kRetyped || move.kind == DataMove::Kind::kConverted;
-    if (input_.is_undo && !is_conversion) continue;
+    if (input_.is_undo && !is_conversion && move.kind != DataMove::Kind::kMoved) continue;
     if (move.kind == DataMove::Kind::kRenamed) {  // An application changes a few rows, and a conversion most of them.
       HELIUM_ASSIGN(const uint64_t rows, base_.count_rows(merge_.target(), move.base_table));
       if (2 * move.rows <= rows) continue;
     }
     texts_.push_back(move.text);
-    may_read_any_table |= !input_.is_undo && move.kind != DataMove::Kind::kRetyped;
-    if ((is_conversion || move.kind == DataMove::Kind::kFilled) &&
+    may_read_any_table |=
+        !input_.is_undo && move.kind != DataMove::Kind::kRetyped && move.kind != DataMove::Kind::kMoved;
+    if ((is_conversion || move.kind == DataMove::Kind::kFilled || move.kind == DataMove::Kind::kMoved) &&
         merge_.target().matching.to_b[move.base_table] != schema::kNone)
       tables_.insert(move.base_table);
   }
@@ -196,14 +200,15 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
   add_risk(
       input_, outcome,
       {.kind = kMissedRows,
-       .message = input_.is_undo ? fmt::format("the undo would not convert the rows that were written later to {}",
-                                               list_briefly(names))
-                                 : fmt::format("the source {}, which may have missed the rows that the target "
-                                               "wrote to {}",
-                                               list_briefly(texts_), list_briefly(names)),
+       .message = input_.is_undo
+                      ? fmt::format("the undo would not convert or move the rows that were written later to {}",
+                                    list_briefly(names))
+                      : fmt::format("the source {}, which may have missed the rows that the target "
+                                    "wrote to {}",
+                                    list_briefly(texts_), list_briefly(names)),
        .hint =
-           input_.is_undo && input_.migration.empty() ? "Pass SQL that converts them back with --migration FILE."
-           : input_.is_undo ? "Only your SQL can convert them, and Helium cannot tell whether it does. Check that."
+           input_.is_undo && input_.migration.empty() ? "Pass SQL that does so with --migration FILE."
+           : input_.is_undo ? "Only your SQL can do that, and Helium cannot tell whether it does. Check that."
            : input_.migration.empty()
                ? kUseMigration
                : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts, or of a later column of its table, looks the same.",
@@ -295,9 +300,9 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
   bool has_inserts = false;
   for (const DiffTable& changes : summary_.tables) {
     has_inserts |= changes.inserted > 0;
-    if (!changes.a || !changes.b) continue;
-    written.push_back(changes.b->display_name());
-    written_oids.insert(changes.a->oid);
+    const std::set<uint32_t> oids = find_written_base_tables(merge_.source(), changes);
+    if (!oids.empty()) written.push_back(changes.b->display_name());
+    written_oids.insert(oids.begin(), oids.end());
   }
   if (const std::string shared = has_inserts && !input_.is_undo ? find_shared_addition(merge_) : ""; !shared.empty()) {
     add_risk(input_, outcome,

@@ -66,7 +66,7 @@ void TableWork::note_update(const Values& old_row, const Values& new_row) {
 
 // A row that is equal in both states is not in the diff, even if it is in another partition. Such a row can come from a
 // partition that is dropped, that gets other bounds, or that is a default partition.
-std::vector<MovedPartitions> find_moved_partitions(const Comparison& comparison) {
+std::vector<MovedPartitions> find_moved_partitions(const Comparison& comparison, bool knows_rows) {
   const auto& [a, b, matching] = comparison;
   const CatalogIndex a_index(a), b_index(b);
   const auto has_left = [&](ObjectId id) {
@@ -84,7 +84,8 @@ std::vector<MovedPartitions> find_moved_partitions(const Comparison& comparison)
       bool moves = false;
       for (ObjectId id = leaf; id != root; id = a[id].link)
         moves |= has_left(id) || a[id].get("partition bound") == "DEFAULT";
-      if (moves && !a[leaf].has("partition key")) moved.leaves.push_back(leaf);
+      if (moves && !a[leaf].has("partition key") && (knows_rows || !has_left_its_tree(comparison, leaf)))
+        moved.leaves.push_back(leaf);
     }
     if (!moved.leaves.empty()) found.push_back(std::move(moved));
   }
@@ -160,6 +161,15 @@ RowPlan plan_rows(const Comparison& comparison, const std::vector<TableWork>& ta
       restructured.insert(id);
       plan.written_tables.insert(id);
     }
+    // The rows that were set aside can return to a table that has joined the tree.
+    for (const ObjectId id : b_index.partition_tree(matching.to_b[entry.root]))
+      if (matching.to_a[id] != kNone) plan.written_tables.insert(matching.to_a[id]);
+  }
+  // The migration updates a child whose rows need another value in a new column than those of its parent.
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    if (b[id].kind == Kind::kColumn && matching.to_a[id] == kNone && b[b[id].parent].has("inherits") &&
+        matching.to_a[b[id].parent] != kNone && b_index.has_ancestor_with_other_value(id))
+      plan.written_tables.insert(matching.to_a[b[id].parent]);
   }
 
   // Kahn's algorithm. In a cycle, it takes the first table that is left.

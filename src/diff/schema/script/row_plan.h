@@ -49,7 +49,8 @@ struct MovedPartitions {
   std::vector<ObjectId> leaves;  // of A
 };
 
-std::vector<MovedPartitions> find_moved_partitions(const Comparison& comparison);
+// If the script does not know the rows, a partition that leaves its tree takes its rows along.
+std::vector<MovedPartitions> find_moved_partitions(const Comparison& comparison, bool knows_rows);
 
 TableWork plan_table(const Comparison& comparison, const CatalogIndex& a_index, const CatalogIndex& b_index,
                      const DiffTable& table, ObjectId a, ObjectId b, const std::vector<MovedPartitions>& moved);

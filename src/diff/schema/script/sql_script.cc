@@ -56,6 +56,7 @@ class ScriptWriter {
     problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
 
     if (is_schema_only) report_unknown_values();
+    if (is_schema_only) report_replaced_partitions();
     if (!is_schema_only) report_hidden_changes(migration);
 
     write_header(migration);
@@ -139,6 +140,19 @@ class ScriptWriter {
     }
   }
 
+  // The catalogs cannot tell whether a new partition has taken the rows of one that is gone.
+  void report_replaced_partitions() {
+    const auto& [a, b, matching] = comparison_;
+    std::set<ObjectId> roots;
+    for (const ObjectId id : find_placed_tables(comparison_))
+      if (b[id].link != kNone) roots.insert(b.root_of(id));
+    for (ObjectId id = 0; id < a.size(); ++id) {
+      if (!has_left_its_tree(comparison_, id) || !roots.contains(b.root_of(matching.to_b[a.root_of(id)]))) continue;
+      const std::string name = a.describe(id);
+      problems_.push_back({name, "If the rows of " + name + " were copied to other partitions, add that statement."});
+    }
+  }
+
   // A row with the same text in both states is not written. Its value is right only if the text has kept its meaning,
   // or if the migration replaces the type.
   void report_hidden_changes(const Migration& migration) {
@@ -212,7 +226,7 @@ class ScriptWriter {
 
   Status plan() {
     const CatalogIndex a_index(comparison_.a), b_index(comparison_.b);
-    moved_ = find_moved_partitions(comparison_);
+    moved_ = find_moved_partitions(comparison_, options_.has_only_known_rows);
     if (!moved_.empty() && reader_.document("raw_catalogs")) {
       problems_.push_back({"partitions", "This diff was made for a merge, and lists the rows of changed partitions "
                                          "separately. Run 'helium diff --sql' for a script."});
@@ -359,6 +373,7 @@ class ScriptWriter {
     const auto& [a, b, matching] = comparison_;
     const CatalogIndex b_index(b);
     const ObjectId root = matching.to_b[moved.root];
+    const auto placed = options_.has_only_known_rows ? std::set<ObjectId>() : find_placed_tables(comparison_);
     std::vector<std::string> saved, columns, values, queries;
     for (const ObjectId column : b_index.parts_of(root, Kind::kColumn)) {
       if (b[column].has("generated")) continue;
@@ -367,7 +382,7 @@ class ScriptWriter {
         saved.push_back(fmt::format("{} AS c{}", text_of_column(identifier(a[old].name)), saved.size() + 1));
         values.push_back(fmt::format("c{}::{}", saved.size(), b[column].get("type")));
       } else {
-        values.push_back(quote_literal(b_index.missing_value(column)));
+        values.push_back(quote_literal(b_index.missing_value(column, placed)));
       }
     }
     const std::string name = fmt::format("helium_moved_rows_{}", number);

@@ -1,0 +1,262 @@
+"""Goal: merges and scripts are right, or stop, when tables join or leave a partitioned table or an inheritance tree.
+Method: each such change is combined with each change of columns or rows, on stock PostgreSQL. The oracle is PostgreSQL
+running the statements of both sides, in either order. The long tests take a sample. HELIUM_TREE_CASES=1000 runs all cases.
+"""
+
+import contextlib
+import itertools
+import os
+import random
+
+import psycopg
+import pytest
+
+from merge_support import fork, merge_server, run_job  # noqa: F401 (fixtures)
+from schema_support import ScriptError, schema_server, states  # noqa: F401 (fixtures)
+
+# The decisions do not depend on the version of PostgreSQL.
+one_version = pytest.mark.parametrize("merge_server", [17], indirect=True)
+one_script_version = pytest.mark.parametrize("schema_server", [18], indirect=True)
+
+# The table t has the children p1 and p2, and s can join it. The triggers show whether Helium fires them.
+COLUMNS = "id int PRIMARY KEY, c int DEFAULT 1, n int, a inet, r int NOT NULL DEFAULT 0"
+OTHERS = f"""
+    CREATE TABLE s ({COLUMNS}); INSERT INTO s VALUES (21, 3, 30, '10.0.0.3'); CREATE TABLE empty ({COLUMNS});
+    INSERT INTO p1 VALUES (1, 1, 10, '10.0.0.1'), (2, 2, 20, NULL); INSERT INTO p2 VALUES (11, 4, 40, NULL), (35, 5, 50, NULL);
+    CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN
+        IF current_setting(''search_path'') LIKE ''pg_catalog%'' THEN RAISE ''a trigger has fired''; END IF; RETURN NEW; END';
+    CREATE TRIGGER mark BEFORE INSERT ON empty FOR EACH ROW EXECUTE FUNCTION mark();"""
+PARTITIONS = f"""
+    CREATE TABLE t ({COLUMNS}) PARTITION BY RANGE (id); CREATE TABLE p1 PARTITION OF t FOR VALUES FROM (0) TO (10);
+    CREATE TABLE p2 PARTITION OF t DEFAULT; {OTHERS}"""
+INHERITANCE = f"""
+    CREATE TABLE t ({COLUMNS}); CREATE TABLE p1 (PRIMARY KEY (id)) INHERITS (t); CREATE TABLE p2 (PRIMARY KEY (id)) INHERITS (t);
+    INSERT INTO t VALUES (41, 6, 60, NULL); {OTHERS}"""
+
+CREATE = "CREATE TABLE p3 PARTITION OF t FOR VALUES FROM (20) TO (30);"
+ATTACH = "ALTER TABLE t ATTACH PARTITION s FOR VALUES FROM (20) TO (30);"
+DETACH = "ALTER TABLE t DETACH PARTITION p1;"
+REATTACH = "ALTER TABLE t ATTACH PARTITION p1 FOR VALUES FROM (0) TO (10);"
+SPLIT = """WITH moved AS (DELETE FROM p2 WHERE id = 35 RETURNING *) INSERT INTO {0} SELECT * FROM moved;
+           ALTER TABLE t ATTACH PARTITION {0} FOR VALUES FROM (30) TO (40);"""
+COPY = "CREATE TABLE q (LIKE t INCLUDING ALL); INSERT INTO q SELECT * FROM p1; DROP TABLE p1;"
+RELOAD = DETACH + "CREATE TABLE q PARTITION OF t FOR VALUES FROM (0) TO (10); INSERT INTO t SELECT * FROM p1;"
+INHERIT = "CREATE TABLE p3 (PRIMARY KEY (id)) INHERITS (t);"
+NEW_ROW = "INSERT INTO p3 VALUES (22, 7, 70);"
+# The base, and the statements.
+TREE_CHANGES = {
+    "a new partition": (PARTITIONS, CREATE),
+    "a new partition with a row": (PARTITIONS, CREATE + NEW_ROW),
+    "a new subtree": (PARTITIONS, """CREATE TABLE m PARTITION OF t FOR VALUES FROM (20) TO (30) PARTITION BY RANGE (id);
+                                     CREATE TABLE p3 PARTITION OF m DEFAULT;""" + NEW_ROW),
+    "a new root": (PARTITIONS, "CREATE TABLE r (LIKE s) PARTITION BY RANGE (id); ALTER TABLE r ATTACH PARTITION s DEFAULT;"),
+    "an attached table": (PARTITIONS, ATTACH),
+    "a detached partition": (PARTITIONS, DETACH),
+    "other bounds": (PARTITIONS, DETACH + REATTACH.replace("(10)", "(5)")),
+    "a dropped partition": (PARTITIONS, "DROP TABLE p1;"),
+    "a split into a new table": (PARTITIONS, "CREATE TABLE q (LIKE t INCLUDING ALL);" + SPLIT.format("q")),
+    "a split into an old table": (PARTITIONS, SPLIT.format("empty")),
+    "a replaced partition": (PARTITIONS, COPY + REATTACH.replace("p1", "q")),
+    "a partition that is copied to the default": (PARTITIONS, COPY + "INSERT INTO t SELECT * FROM q; DROP TABLE q;"),
+    "a detached partition that is emptied": (PARTITIONS, DETACH + "INSERT INTO t SELECT * FROM p1; DELETE FROM p1;"),
+    "a reloaded partition": (PARTITIONS, RELOAD),
+    "a new child": (INHERITANCE, INHERIT),
+    "a new child with a row": (INHERITANCE, INHERIT + NEW_ROW),
+    "an adopted child": (INHERITANCE, "ALTER TABLE s INHERIT t;"),
+    "a released child": (INHERITANCE, "ALTER TABLE p1 NO INHERIT t;"),
+    "a dropped child": (INHERITANCE, "DROP TABLE p1;"),
+}
+# {0} is a table.
+COLUMN_CHANGES = {
+    "an empty column": "ALTER TABLE {0} ADD d int;",
+    "a column with a default": "ALTER TABLE {0} ADD d int DEFAULT 5;",
+    "a column with the default of each table": "ALTER TABLE {0} ADD d text DEFAULT '{0}';",
+    "a filled column": "ALTER TABLE {0} ADD d int; UPDATE {0} SET d = c;",
+    "another default": "ALTER TABLE {0} ALTER c SET DEFAULT 2;",
+    "no default": "ALTER TABLE {0} ALTER c DROP DEFAULT;",
+    "not null": "ALTER TABLE {0} ALTER c SET NOT NULL;",
+    "no not null": "ALTER TABLE {0} ALTER r DROP NOT NULL;",
+    "a wider type": "ALTER TABLE {0} ALTER c TYPE bigint;",
+    "converted values": "ALTER TABLE {0} ALTER n TYPE int USING n * 100;",
+    "a conversion that keeps the text": "ALTER TABLE {0} ALTER a TYPE text USING host(a);",
+    "a renamed column": "ALTER TABLE {0} RENAME n TO z;",
+    "swapped names": "ALTER TABLE {0} RENAME c TO z; ALTER TABLE {0} RENAME n TO c; ALTER TABLE {0} RENAME z TO n;",
+    "a dropped column": "ALTER TABLE {0} DROP a;",
+    "a column that is dropped only there": "ALTER TABLE ONLY {0} DROP a;",
+    "a replaced column": "ALTER TABLE {0} DROP a; ALTER TABLE {0} ADD a inet;",
+}
+ROW_CHANGES = ["INSERT INTO t VALUES (3, 8, 80);", "INSERT INTO s VALUES (23, 8, 80);", "UPDATE t SET c = 9 WHERE id = 1;",
+               "UPDATE t SET c = 9 WHERE id = 35;", "DELETE FROM t WHERE id = 1;", "DELETE FROM t WHERE id = 35;"]
+
+TABLES = """
+    SELECT oid::regclass::text, pg_get_expr(relpartbound, oid), ARRAY(SELECT inhparent::regclass::text FROM pg_inherits WHERE inhrelid = c.oid),
+           ARRAY(SELECT concat_ws(' ', attname, atttypid::regtype, attnotnull, attislocal, pg_get_expr(adbin, adrelid))
+                 FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+                 WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attname)
+    FROM pg_class c WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p')"""
+
+
+def contents(database, *statements):
+    """Returns the tables and rows that the database would have after the statements, or None if one of them fails."""
+    with contextlib.suppress(psycopg.ProgrammingError, psycopg.IntegrityError, psycopg.OperationalError, psycopg.InternalError), \
+            database.connect() as connection, connection.transaction(force_rollback=True):
+        for statement in statements:
+            connection.execute(statement)
+        return {(table, str(each)) for table, *facts in connection.execute(TABLES).fetchall()
+                for each in [facts, *connection.execute(f"SELECT to_jsonb(x)::text, count(*) FROM ONLY {table} x GROUP BY 1")]}
+    return None
+
+
+def try_merge(f, source, target):
+    """Returns "stopped", "right", or how the result differs from that of the statements."""
+    expected = [each for order in ((source, target), (target, source)) if (each := contents(f.target, *filter(None, order)))]
+    if run_job(f.change(source, target).job())["outcome"] != "merged":
+        return "stopped"
+    actual = contents(f.target)
+    return "right" if actual in expected else f"{source} WITH {target} differs in {[sorted(actual ^ each) for each in expected]}"
+
+
+def try_script(both, statements, **options):
+    """Returns the same for the script of `diff --sql`."""
+    both.b.run(statements)
+    script, unsupported = both.script(both.a, both.b, **options)
+    try:
+        both.a.run(script)
+    except ScriptError as error:
+        return f"{statements} fires a trigger" if "a trigger has fired" in str(error) else "stopped"
+    assert unsupported == []
+    difference = contents(both.a) ^ contents(both.b)
+    return f"{statements} differs in {sorted(difference)}" if difference else "right"
+
+
+def sequences(database, tree_change):
+    """Returns the valid ways to combine a change of the tree with a change of columns in one branch."""
+    orders = ["{t} {tree}", "{tree} {t}", "{s} {t} {tree}", "{s} {tree}", "{tree} {p1}"]
+    combined = (order.format(tree=tree_change, **{table: change.format(table) for table in ("t", "s", "p1")})
+                for change, order in itertools.product(COLUMN_CHANGES.values(), orders) if "{s}" not in order or " s " in tree_change)
+    return [tree_change, *(each for each in combined if contents(database, each))]
+
+
+def sample(name, cases):
+    return random.Random(name).sample(cases, min(len(cases), int(os.environ.get("HELIUM_TREE_CASES", 12))))
+
+
+def assert_none_is_wrong(outcomes):
+    print(f"{outcomes.count('right')} right, {outcomes.count('stopped')} stopped")
+    if wrong := [each for each in outcomes if each not in ("right", "stopped")]:
+        pytest.fail("\n".join(" ".join(each.split()) for each in wrong), pytrace=False)
+
+
+SPLIT_NEW, REPLACE = TREE_CHANGES["a split into a new table"][1], TREE_CHANGES["a replaced partition"][1]
+NEW_ROOT = "CREATE TABLE top (LIKE t) PARTITION BY RANGE (id); ALTER TABLE top ATTACH PARTITION t DEFAULT;"
+CONVERT, ADD = COLUMN_CHANGES["converted values"], COLUMN_CHANGES["a column with a default"]
+# The base, the statements of the source and of the target, and the problem that stops the merge.
+MERGES = {
+    "a column reaches a later partition": (PARTITIONS, "ALTER TABLE t ADD d int, DROP a; ALTER TABLE t RENAME n TO z", CREATE + NEW_ROW, None),
+    "both sides create partitions": (PARTITIONS, CREATE + NEW_ROW, CREATE.replace("p3", "p4").replace("20", "50").replace("30", "60"), None),
+    "an attached table has its own value": (PARTITIONS, ADD.format("s") + "ALTER TABLE t ADD d int;" + ATTACH, None, None),
+    "an attached table is converted": (PARTITIONS.replace("a inet", "a text", 1),
+                                       COLUMN_CHANGES["a conversion that keeps the text"].format("s") + ATTACH, None, None),
+    "a column reaches a partition of the source": (PARTITIONS, CREATE + NEW_ROW, "ALTER TABLE t ADD d int", None),
+    "a row is inserted while a partition is detached": (PARTITIONS, "INSERT INTO t VALUES (50)", DETACH, None),
+    "a table gets a column and a new root": (PARTITIONS, ADD.format("t") + NEW_ROOT, None, None),
+    "a constraint misses a new root": (PARTITIONS, "ALTER TABLE t ADD CHECK (c > 0)", NEW_ROOT, "missed_rows"),
+    "a partition of the target stays not null": (PARTITIONS, COLUMN_CHANGES["no not null"].format("t"), CREATE, "missed_rows"),
+    "an insert misses a reloaded partition": (PARTITIONS, RELOAD, ROW_CHANGES[0], "missed_rows"),
+    "a delete below a new root misses a split": (PARTITIONS, ROW_CHANGES[5] + NEW_ROOT, SPLIT_NEW, "missed_rows"),
+    "an update misses a reloaded partition": (PARTITIONS, ROW_CHANGES[2] + DETACH, RELOAD, "missed_rows"),
+    "a default misses a partition of the target": (PARTITIONS, ADD.format("t"), CREATE, "missed_rows"),
+    "a default misses a partition of the source": (PARTITIONS, CREATE + NEW_ROW, ADD.format("t"), "missed_rows"),
+    "a conversion misses a new partition": (PARTITIONS, CREATE + NEW_ROW, CONVERT.format("t"), "missed_rows"),
+    "a conversion misses a new child": (INHERITANCE, CONVERT.format("t"), INHERIT + NEW_ROW, "missed_rows"),
+    "a conversion before an attachment misses a row": (PARTITIONS, CONVERT.format("s") + ATTACH, ROW_CHANGES[1], "missed_rows"),
+    "a delete misses a detached partition": (PARTITIONS, "DELETE FROM t WHERE id = 1", DETACH, "missed_rows"),
+    "a deleted row is in a split partition": (PARTITIONS, SPLIT_NEW, "DELETE FROM t WHERE id = 35", "changed_key"),
+    "a deleted row is in a replaced partition": (PARTITIONS, REPLACE, "DELETE FROM t WHERE id = 1", "missed_rows"),
+    "a partition swaps names by itself": (PARTITIONS, DETACH + COLUMN_CHANGES["swapped names"].format("p1") + REATTACH, None, "unsupported"),
+}
+# The base, the statements, and the outcome.
+SCRIPTS = {
+    "rows move to a table with a trigger": (PARTITIONS, SPLIT.format("empty"), "right"),
+    "a child with a trigger gets its own value": (
+        INHERITANCE + "CREATE TRIGGER mark BEFORE UPDATE ON p1 FOR EACH ROW EXECUTE FUNCTION mark();",
+        ADD.format("t") + "VACUUM FULL t", "right"),
+    "a child has the new column already": (INHERITANCE + "ALTER TABLE p1 ADD d int DEFAULT 9", ADD.format("t"), "right"),
+    "a child gets the new column first": (INHERITANCE, "ALTER TABLE p1 ADD d int DEFAULT 9;" + ADD.format("t"), "stopped"),
+    "only the parent drops a column": (INHERITANCE, "ALTER TABLE ONLY t DROP a", "stopped"),
+}
+
+
+@one_version
+@pytest.mark.parametrize("name", MERGES)
+def test_a_merge_in_which(fork, name):
+    base, source, target, problem = MERGES[name]
+    if problem:
+        fork(base).change(source, target).blocked(problem)
+    else:
+        assert try_merge(fork(base), source, target) == "right"
+
+
+@one_version
+def test_a_migration_gives_a_default_to_a_partition_of_the_target(fork):
+    f = fork(PARTITIONS).change(ADD.format("t"), CREATE + NEW_ROW)
+    expected = contents(f.target, ADD.format("t"))
+    assert "--migration" in f.blocked("missed_rows")["hint"]
+    f.merge(**f.migration(ADD.format("t")))
+    assert contents(f.target) == expected
+
+
+@one_version
+@pytest.mark.parametrize("statements", [REPLACE, RELOAD], ids=["replaced", "reloaded"])
+def test_a_merge_of_the_schema_keeps_the_rows_of_a_partition_that_is(fork, statements):
+    fork(PARTITIONS).change(statements).blocked("missed_rows", rows=False)
+
+
+@one_version
+def test_an_undo_of_a_split_does_not_restore_a_row_that_was_deleted_later(fork):
+    inverse = "ALTER TABLE t DETACH PARTITION q; INSERT INTO t SELECT * FROM q; DROP TABLE q"
+    fork(PARTITIONS + SPLIT_NEW).change(inverse, "DELETE FROM t WHERE id = 35").blocked("missed_rows", undo=True)
+
+
+@one_script_version
+@pytest.mark.parametrize("statements, outcome", [(DETACH, "right"), ("DROP TABLE p1", "right"), (SPLIT_NEW, "right"), (RELOAD, "stopped"),
+                                                 (ADD.format("t") + NEW_ROOT, "right")], ids=["detach", "drop", "split", "reload", "new root"])
+def test_a_script_of_the_schema_leaves_each_row_in_its_table(states, statements, outcome):
+    assert try_script(states(PARTITIONS), statements, schema_only=True) == outcome
+
+
+@one_script_version
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_script_in_which(states, name):
+    base, statements, outcome = SCRIPTS[name]
+    assert try_script(states(base), statements) == outcome
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", TREE_CHANGES)
+def test_a_merge_is_right_or_stops_if_the_other_side_has(fork, name):
+    base, tree_change = TREE_CHANGES[name]
+    others = [change.format(table) for change in COLUMN_CHANGES.values() for table in ["t", "s"][:1 + (" s " in tree_change)]]
+    # A change that both sides have made is merged once, so there is no order in which PostgreSQL could run both.
+    others += ROW_CHANGES + [other for other_base, other in TREE_CHANGES.values() if other_base == base and other > tree_change and
+                             not any(each in other and each in tree_change for each in (CREATE, DETACH, INHERIT, "DROP TABLE p1"))]
+    valid = fork(base).target
+    cases = [sides for other in others if contents(valid, other) for sides in ((tree_change, other), (other, tree_change))]
+    assert_none_is_wrong([try_merge(fork(base), *sides) for sides in sample(name, cases)])
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", TREE_CHANGES)
+def test_a_merge_is_right_or_stops_if_the_source_also_has(fork, name):
+    base, tree_change = TREE_CHANGES[name]
+    assert_none_is_wrong([try_merge(fork(base), statements, None) for statements in sample(name, sequences(fork(base).target, tree_change))])
+
+
+@pytest.mark.long
+@one_script_version
+@pytest.mark.parametrize("name", TREE_CHANGES)
+def test_a_script_is_right_or_fails_with(states, name):
+    base, tree_change = TREE_CHANGES[name]
+    assert_none_is_wrong([try_script(states(base), statements) for statements in sample(name, sequences(states(base).a, tree_change))])
