@@ -49,11 +49,16 @@ class TreeCheck {
         for (const ObjectId ancestor : base.ancestors_of(old)) tables.push_back(matching.to_b[ancestor]);
       }
       // A table that gets a new root usually gives its name and its purpose to that root.
-      std::string changed = old != kNone && matching.to_a[own.root_of(id)] == kNone ? find_new_constraint(id) : "";
-      for (const ObjectId table : tables)
-        if (changed.empty()) changed = find_changed_column(table, is_target && old == kNone && own[id].link != kNone);
-      if (changed.empty()) continue;
+      std::string changed;
+      if (old != kNone && matching.to_a[own.root_of(id)] == kNone)
+        changed = find_new_part(id, {Kind::kConstraint, Kind::kIndex});
       const bool has_parent = own[id].link != kNone || own[id].has("inherits");
+      for (const ObjectId table : tables) {
+        if (changed.empty()) changed = find_changed_column(table, is_target && old == kNone && own[id].link != kNone);
+        // An attached table has old rows, which a statement that fills a new column has missed.
+        if (changed.empty() && old != kNone && has_parent) changed = find_new_part(table, {Kind::kColumn});
+      }
+      if (changed.empty()) continue;
       texts.push_back(fmt::format("{} {} {} while {} changed {}", side_.name,
                                   old == kNone ? "created"
                                   : has_parent ? "attached"
@@ -64,9 +69,10 @@ class TreeCheck {
 
  private:
   // These take a table of the side, and return the description of what the merge changes in it, or an empty string.
-  std::string find_new_constraint(ObjectId table) const {
+  std::string find_new_part(ObjectId table, std::initializer_list<Kind> kinds) const {
     const auto& [own, merged, matching] = side_.to_merged;
-    for (const Kind kind : {Kind::kConstraint, Kind::kIndex})
+    if (table == kNone || matching.to_b[table] == kNone) return "";
+    for (const Kind kind : kinds)
       for (const ObjectId id : merged_index_.parts_of(matching.to_b[table], kind))
         if (matching.to_a[id] == kNone) return merged.describe(id);
     return "";
@@ -106,7 +112,9 @@ class TreeCheck {
     const Comparison& comparison = side_.to_merged;
     const ObjectId own = comparison.matching.to_a[column], theirs = other_.to_merged.matching.to_a[column];
     if (own == kNone) return comparison.b[column].has("not null") || comparison.b[column].has("generated");
-    if (comparison.is_renamed(own)) return true;
+    // If the other side has dropped a column and added one with its name, the merged schema treats both as one.
+    const ObjectId old = side_.from_base.matching.to_a[own];
+    if (comparison.is_renamed(own) || (old != kNone && other_.from_base.matching.to_b[old] == kNone)) return true;
     for (const char* property : {"type", "collation", "not null"})
       if (comparison.differs(own, property)) return true;
     if (theirs == kNone) return false;
