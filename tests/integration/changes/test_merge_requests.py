@@ -671,7 +671,7 @@ def test_an_undo_of_a_transaction_takes_a_migration_and_an_undo_of_a_table_does_
     assert "--migration" not in run(shop, "undo", "table", "--help").stdout
     assert "without --table" in run(shop, "undo", "transaction", xid, "--table", "fee", "--yes", check=False).stderr
     undo = ("undo", "transaction", xid, "--yes", "--migration", str(file))
-    assert "Only your SQL can convert them" in run(shop, *undo, check=False).stderr
+    assert "Only your SQL can do that" in run(shop, *undo, check=False).stderr
     run(shop, *undo, "--accept", "missed-rows")
     assert shop.sql("SELECT array_agg(amount ORDER BY id) FROM fee") == [2, 3]
 
