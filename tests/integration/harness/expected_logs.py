@@ -10,6 +10,9 @@ STORAGE_UNAVAILABLE = [
     "housekeeping failed and will be retried",
 ]
 
+# A copy of a followed branch is imported. The hidden timeline that it has read expires after 30 s, and its deletion waits for the import.
+DELETION_DURING_IMPORT = ["operation will be retried.*an import is running"]
+
 # A second primary was started on a branch, or its start was interrupted.
 TAKE_OVER = [
     "promised a later term that no compute won",

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from harness.cluster import PG_DISTRIB_DIR
+from harness.expected_logs import DELETION_DURING_IMPORT
 from harness.sources import Followed
 
 pytestmark = pytest.mark.long
@@ -16,6 +17,7 @@ pytestmark = pytest.mark.long
 @pytest.mark.parametrize("owner", ["app", "postgres"])
 def test_a_followed_server_is_masked_refreshed_and_repaired(own_api, servers, owner):
     cluster, source = own_api.cluster, servers.primary()
+    cluster.expect_log(*DELETION_DURING_IMPORT)
     source.sql(f"""CREATE ROLE app LOGIN; ALTER DATABASE postgres OWNER TO {owner}; SET ROLE {owner};
                    CREATE TABLE users (id serial PRIMARY KEY, email text, name text);
                    INSERT INTO users (email, name) VALUES ('ann@corp.test', 'Ann'); RESET ROLE""")

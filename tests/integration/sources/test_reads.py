@@ -9,6 +9,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.control_plane import Branch
+from harness.expected_logs import DELETION_DURING_IMPORT
 from harness.sandboxes import cluster_of_superusers, isolation_options
 from harness.sources import Followed, own_api, servers  # noqa: F401
 from test_adoption import FORCED_POLICY, assert_adopted, catch_up, production
@@ -78,6 +79,7 @@ def test_history_tools_and_children(own_api, servers):
 
 @pytest.mark.long
 def test_masks_drills_and_exports(own_api, servers):
+    own_api.cluster.expect_log(*DELETION_DURING_IMPORT)
     server = production(servers)
     server.sql("GRANT ALL ON sales.part TO postgres")
     main = Followed.add(own_api, server.url())
