@@ -10,6 +10,21 @@
 #include "common/base/threads/thread.h"
 
 namespace helium::pageserver {
+namespace {
+
+// Writes the claim that marks a shard as deleted, unless it exists. Another claim can take the generation first,
+// because the shard may fail over, or its pageserver may still be executing a deletion whose request has timed out.
+Status claim_as_deleted(layer::RemoteTenant& remote) {
+  constexpr int kAttempts = 3;
+  for (int attempt = 1;; ++attempt) {
+    HELIUM_ASSIGN(const layer::Claim claim, remote.newest_claim());
+    if (claim.owner == layer::Claim::kDeleted) return {};
+    Status claimed = remote.claim({claim.generation + 1, std::string(layer::Claim::kDeleted), claim.assignment});
+    if (claimed || attempt == kAttempts) return claimed;
+  }
+}
+
+}  // namespace
 
 Result<nlohmann::json> call_shard_at(const std::string& address, const ShardId& shard, const ShardCall& call) {
   HELIUM_ASSIGN(const HostPort server, parse_host_port(address));
@@ -64,10 +79,9 @@ Status ShardClient::delete_shards(const TenantId& tenant, const std::function<bo
   for (const ShardId& shard : shards) {
     if (call(shard, {"DELETE", "/obsolete", nullptr, std::chrono::seconds(2)})) continue;
     layer::RemoteTenant remote(store_, shard);
-    HELIUM_ASSIGN(const layer::Claim claim, remote.newest_claim());
-    if (claim.owner != layer::Claim::kDeleted &&
-        !remote.claim({claim.generation + 1, std::string(layer::Claim::kDeleted), claim.assignment}))
-      return fail(ErrorCode::kUnavailable, fmt::format("could not delete shard {}", shard), "Try again.");
+    if (const Status claimed = claim_as_deleted(remote); !claimed)
+      return fail(ErrorCode::kUnavailable, fmt::format("could not delete shard {}: {}", shard, claimed.error().message),
+                  "Try again.");
     HELIUM_TRY(remote.remove_all());
   }
   return {};

@@ -410,6 +410,28 @@ TEST(ShardClient, ALongCallFollowsAFailover) {
   EXPECT_EQ(client.call(shard, {"PUT", "/upload", nullptr, std::chrono::hours(1)}).value_or("failed"), "works");
 }
 
+// The competing claim comes from a deletion that has outlasted its request, or from a failover.
+TEST(ShardClient, ADeletionContinuesIfAnotherClaimIsWrittenFirst) {
+  for (const std::string_view competitor : {layer::Claim::kDeleted, std::string_view("2")}) {
+    const auto store = std::make_shared<MemoryStore>();
+    const ShardId shard{TenantId{{1}}, 1, 1};
+    const std::string layer_key = fmt::format("tenants/{}/layer", shard);
+    layer::RemoteTenant remote(store, shard);
+    ASSERT_TRUE(remote.claim({1, "1", 0, "slow"}) && store->put(layer_key, {}, PutMode::kReplace));
+    bool has_competed = false;
+    store->before = [&](MemoryStore::Operation operation, std::string_view) {
+      if (operation != MemoryStore::Operation::kPut || std::exchange(has_competed, true)) return Status();
+      return remote.claim({2, std::string(competitor)});
+    };
+    ShardClient client(store, [](const std::string&, const ShardId&, const ShardCall&) -> Result<nlohmann::json> {
+      return fail(ErrorCode::kTimeout, "no response");
+    });
+    EXPECT_TRUE(client.delete_shards(shard.tenant, [](const ShardId&) { return true; })) << competitor;
+    EXPECT_EQ(remote.newest_claim()->owner, layer::Claim::kDeleted);
+    EXPECT_FALSE(store->size(layer_key));
+  }
+}
+
 TEST(ShardModel, FindsEachPlantedBug) {
   for (int bug = kSanitized ? static_cast<int>(ShardBug::kAnyShardRemovesWal) : 1;
        bug <= static_cast<int>(ShardBug::kAnyShardRemovesWal); ++bug) {
