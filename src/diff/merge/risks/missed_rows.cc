@@ -207,7 +207,8 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                                     "wrote to {}",
                                     list_briefly(texts_), list_briefly(names)),
        .hint =
-           input_.is_undo && input_.migration.empty() ? "Pass SQL that does so with --migration FILE."
+           input_.is_undo && input_.migration.empty()
+               ? "Use --migration FILE with SQL that converts or moves those rows."
            : input_.is_undo ? "Only your SQL can do that, and Helium cannot tell whether it does. Check that."
            : input_.migration.empty()
                ? kUseMigration

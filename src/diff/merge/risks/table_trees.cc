@@ -148,8 +148,9 @@ void find_rows_elsewhere(const Summary& summary, const Side& source, const Side&
     if (separate.contains(base[id].oid)) {
       const DiffTable* const changes = changes_of(id);
       if (changes && changes->updated + changes->deleted > 0 && extended_roots.contains(matching.to_b[root]))
-        texts.push_back(fmt::format("{} changed the parents and the rows of {} while {} added partitions to {}",
-                                    source.name, base.describe(id), target.name, base.describe(root)));
+        texts.push_back(
+            fmt::format("{} gave {} other parents or bounds and changed its rows, while {} added partitions to {}",
+                        source.name, base.describe(id), target.name, base.describe(root)));
     } else if (schema::has_left_its_tree(target.from_base, id) && changes_of(root) && changes_of(root)->deleted > 0) {
       texts.push_back(fmt::format("{} detached {} while {} deleted rows of {}", target.name, base.describe(id),
                                   source.name, base.describe(root)));
