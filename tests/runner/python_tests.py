@@ -109,12 +109,18 @@ def _run_pytest(tests, workers, preset="release", env=None):
             report.add(f"pytest ended with status {pytest.returncode} after {len(cases)} of {len(tests)} tests", False, output)
 
 
+def _split_by_hosts(tests):
+    """Returns the tests that use one host, and those that use several."""
+    return [test for test in tests if not test.startswith(SEVERAL_HOSTS)], [test for test in tests if test.startswith(SEVERAL_HOSTS)]
+
+
 def run(tests):
     build("release", targets(tests))
-    if on_one_host := [test for test in tests if not test.startswith(SEVERAL_HOSTS)]:
+    on_one_host, on_several_hosts = _split_by_hosts(tests)
+    if on_one_host:
         with report.step("integration tests and linters"):
             _run_pytest(on_one_host, (3 * CORES + 1) // 2)  # These tests often wait for timers, but each further cluster has an idle cost.
-    if on_several_hosts := [test for test in tests if test.startswith(SEVERAL_HOSTS)]:
+    if on_several_hosts:
         with report.step("integration tests on several hosts"):
             _run_pytest(on_several_hosts, CORES)
 
@@ -144,7 +150,9 @@ def run_on_sanitized_daemons(preset, tests):
         env = os.environ | {f"{tool}_OPTIONS": f"halt_on_error=1:log_path={reports}/report:{options}" for tool, options in
                             {"ASAN": "detect_leaks=0", "UBSAN": "print_stacktrace=1", "TSAN": "second_deadlock_stack=1"}.items()}
         env["HELIUM_TEST_BIN"] = str(_assemble_programs(preset))
-        _run_pytest(tests, 2 * CORES, preset, env)
+        for part, workers in zip(_split_by_hosts(tests), (2 * CORES, CORES)):
+            if part:
+                _run_pytest(part, workers, preset, env)
         for path in pathlib.Path(reports).iterdir():
             lines = path.read_text(errors="replace").splitlines()
             report.add(f"a daemon wrote a sanitizer report [{preset}]", False, "\n".join(lines[:OUTPUT_LINES]))
