@@ -38,7 +38,7 @@ DAEMONS = ["compute_ctl", "etcd", "helium_control", "helium_node", "helium_proxy
 
 
 class SoakZones(FaultyZones):
-    """Its pageservers' caches are small, so they are full early. A node that returns gets work at once, so the load stays even."""
+    """Its pageservers' caches are small, so they cannot grow much. A node that returns gets work at once, so the load stays even."""
 
     placement_options = ("--return-delay", "0s")
 
