@@ -156,6 +156,7 @@ void Node::lose_disk() {
   safekeeper_.reset();
   pending_acks_.clear();
   lost_ = has_blank_disk_ = true;
+  damaged_ = false;
   // The tombstone file of a deleted timeline is lost with the disk, so the node may get the timeline again as a new
   // member.
   deleted_ = false;
@@ -312,9 +313,11 @@ void Node::check_refusal_is_allowed(const Error& error) {
   // The refusal is legitimate if this node has an outdated membership. It may have been replaced while offline, and the
   // other members may since have trimmed all of its terms from their term histories.
   if (world_.newest_membership()->generation > last_reported_.membership.generation) return;
-  // The refusal is also legitimate if this node has skipped expired WAL. It then knows of a commit in a term that it
-  // never promised, so a proposer of an older term may still offer it a log that lacks that commit.
-  if (last_reported_.commit_lsn == world_.oracle.horizon().lsn && last_reported_.term < world_.oracle.newest_term())
+  // The refusal is also legitimate if this node has skipped expired WAL, or has learned its commit_lsn from a peer that
+  // did. It then knows of a commit in a term that it never promised, so a proposer of an older term may still offer it
+  // a log that lacks that commit.
+  if (last_reported_.commit_lsn <= world_.oracle.horizon().lsn &&
+      world_.oracle.has_term_without(last_reported_.term, last_reported_.commit_lsn))
     return;
   world_.oracle.report_violation(fmt::format("node {} refused a valid message: {}", id_, error.message));
 }

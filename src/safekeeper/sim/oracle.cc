@@ -65,7 +65,10 @@ void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
         "{} reports WAL up to {} as committed in term {}, but it differs from WAL that was committed before", reporter,
         to_string(end), term));
   }
-  if (end == horizon_.lsn) return;
+  // Expired WAL may have been committed in a later term than the one that wrote it, so the terms between may lack it. A
+  // member that skips it still reports the term that wrote it, and so do the peers that learn the commit from that
+  // member.
+  if (end <= horizon_.lsn) return;
   for (const auto& [later, known] : logs_) {
     if (later > term && !is_range_equal(known.bytes, log.bytes, log.committed_bytes, size)) {
       return report_violation(
@@ -79,6 +82,12 @@ void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
   }
   log.committed_bytes = size;
   ++commits_;
+}
+
+bool Oracle::has_term_without(uint64_t first_term, Lsn committed_end) const {
+  return std::any_of(logs_.lower_bound(first_term), logs_.end(), [&](const auto& entry) {
+    return !is_range_equal(entry.second.bytes, committed_, 0, committed_end - start_);
+  });
 }
 
 void Oracle::check_log(const std::string& reporter, uint64_t term, ByteView held) {

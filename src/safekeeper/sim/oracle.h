@@ -31,7 +31,8 @@ class Oracle {
   void on_record_written(uint64_t term, ByteView record);
   const Bytes& log(uint64_t term) const { return logs_.at(term).bytes; }
   bool has_term(uint64_t term) const { return logs_.contains(term); }
-  uint64_t newest_term() const { return logs_.rbegin()->first; }  // The highest term that was won.
+  // Returns true if the log of a term from `first_term` on lacks some of the committed WAL before `committed_end`.
+  bool has_term_without(uint64_t first_term, Lsn committed_end) const;
   Lsn end_of(uint64_t term) const { return start_ + logs_.at(term).bytes.size(); }
 
   // -- reports by nodes, computes and readers -------------------------------------------------------------------------
