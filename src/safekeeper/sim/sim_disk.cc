@@ -213,6 +213,11 @@ std::vector<std::string> SimDisk::files() const {
 void SimDisk::flip_bit(const std::string& path, uint64_t offset, int bit) {
   const InodePtr inode = find(path);
   CHECK(inode && offset < inode->size);
+  // A killed process leaves unsynced pages and names. Sync them, or a later power cut could restore an undamaged
+  // version.
+  for (const auto& [name, each] : names_) sync(*each);
+  durable_names_ = names_;
+  pending_.clear();
   Page& page = inode->pages.try_emplace(offset / kPage, Page{}).first->second;
   page[offset % kPage] ^= std::byte(1u << bit);
   ++stats_.flipped_bits;

@@ -82,6 +82,7 @@ class SimDisk {
   Bytes peek(const std::string& path, uint64_t offset, size_t size) const;
   std::optional<uint64_t> size_of(const std::string& path) const;
   std::vector<std::string> files() const;
+  // Syncs all files and directories, and then flips a bit of a file, so that the damage survives a power cut.
   void flip_bit(const std::string& path, uint64_t offset, int bit);
 
   struct Stats {
