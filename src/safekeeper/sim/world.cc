@@ -442,7 +442,20 @@ bool World::have_all_reached(Lsn target) {
   return std::ranges::all_of(readers_, [&](const auto& reader) { return reader->position() >= target; });
 }
 
-// Starts a changer that finishes a half-done membership change, if there is one.
+// Returns true if a member of `newest` accepts no WAL until a changer updates it. Such a member has a membership without
+// itself. A proposer cannot replace that membership, because the member has promised a generation above `newest`.
+bool World::has_member_blocked_by_promise(const wire::Membership& newest) const {
+  return std::ranges::any_of(newest.members, [&](const wire::Member& member) {
+    const auto timeline = nodes_.at(member.id)->timeline();
+    if (!timeline) return false;
+    const wire::MembershipReply state = timeline->acceptor().membership();
+    return !wire::is_member(state.membership, member.id) && state.promised_generation > newest.generation;
+  });
+}
+
+// Starts a changer that finishes a half-done membership change, if there is one. The placement controller runs an abort
+// if a member has an old generation and all members are up. This function does so only where nothing else can help, so
+// that the other cases still test the proposer.
 void World::resume_change() {
   const wire::Membership* newest = newest_membership();
   if (newest == nullptr || changers_.empty()) return;
@@ -452,10 +465,10 @@ void World::resume_change() {
     for (const auto& [id, node] : nodes_) {
       if (node->timeline() && node->last_reported().membership == *newest) up_to_date.insert(id);
     }
-    if (is_quorum(*newest, up_to_date)) return;
+    if (is_quorum(*newest, up_to_date) && !has_member_blocked_by_promise(*newest)) return;
     config = changers_.back()->config();
     config.known.clear();
-    config.abort = true;  // No change is half done, so an abort only makes a quorum accept the newest membership.
+    config.abort = true;  // No change is half done, so an abort only makes the members accept the newest membership.
     return add_changer(std::move(config));
   }
   for (const wire::Member& member : newest->members) {

@@ -145,6 +145,7 @@ class World {
   bool can_lose(const Node& victim) const;
   void add_changer(walclient::MembershipChange::Config config);
   void start_change();
+  bool has_member_blocked_by_promise(const wire::Membership& newest) const;
   void resume_change();
   void drop_changer(Changer* changer);
   Changer* live_changer();  // A random running changer, or null.
