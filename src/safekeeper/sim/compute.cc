@@ -229,7 +229,7 @@ void Compute::report_commit() {
   if (!term_registered_ || proposer_->commit_lsn() <= reported_commit_lsn_) return;
   reported_commit_lsn_ = proposer_->commit_lsn();
   world_.oracle.on_committed(fmt::format("the proposer of term {}", proposer_->term()), proposer_->term(),
-                             reported_commit_lsn_);
+                             reported_commit_lsn_, /*may_come_from_skip=*/false);
 }
 
 void Compute::write(size_t size) {

@@ -218,14 +218,15 @@ void Node::check_reported() {
   const auto local = timeline();
   if (!local) return;
   TimelineView view = local->view();
-  if (view.commit_lsn > last_reported_.commit_lsn || !created_) {
-    world_.oracle.on_committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn);
-  }
   if (view.local_start_lsn > std::max(last_reported_.flush_lsn, view.start_lsn)) {
     ++world_.stats.skips;
     world_.trace("node {} skipped expired WAL: flush {}, history {}", id_, to_string(view.flush_lsn),
                  to_string(view.history));
     world_.oracle.check_log(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
+  }
+  if (view.commit_lsn > last_reported_.commit_lsn || !created_) {
+    world_.oracle.on_committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn,
+                               /*may_come_from_skip=*/world_.stats.skips > 0);
   }
   world_.oracle.check_membership(fmt::format("node {}", id_), view.membership);
   const auto first_term = [](const TermHistory& history) { return history.empty() ? 0 : history.front().term; };
@@ -309,15 +310,15 @@ void Node::reply(int to, const wire::AcceptorMessage& message) {
   });
 }
 
-void Node::check_refusal_is_allowed(const Error& error) {
+void Node::check_refusal_is_allowed(std::optional<uint64_t> offered_term, const Error& error) {
   // The refusal is legitimate if this node has an outdated membership. It may have been replaced while offline, and the
   // other members may since have trimmed all of its terms from their term histories.
   if (world_.newest_membership()->generation > last_reported_.membership.generation) return;
   // The refusal is also legitimate if this node has skipped expired WAL, or has learned its commit_lsn from a peer that
   // did. It then knows of a commit in a term that it never promised, so a proposer of an older term may still offer it
   // a log that lacks that commit.
-  if (last_reported_.commit_lsn <= world_.oracle.horizon().lsn &&
-      world_.oracle.has_term_without(last_reported_.term, last_reported_.commit_lsn))
+  if (offered_term && world_.stats.skips > 0 && last_reported_.commit_lsn <= world_.oracle.horizon().lsn &&
+      world_.oracle.lacks_committed_wal(*offered_term, last_reported_.commit_lsn))
     return;
   world_.oracle.report_violation(fmt::format("node {} refused a valid message: {}", id_, error.message));
 }
@@ -327,7 +328,6 @@ void Node::refuse(int to, const Error& error) {
   if (!local) return;
   const TimelineView view = local->view();
   world_.trace("node {} refuses {}: {}", id_, to, error.message);
-  if (error.code == ErrorCode::kCorrupt) check_refusal_is_allowed(error);
   if (error.code == ErrorCode::kNoSpace) ++world_.stats.full_disks;
   reply(to, wire::Refusal{.generation = view.membership.generation,
                           .term = view.term,
@@ -400,7 +400,12 @@ void Node::on_push(int from, const Bytes& message) {
     CHECK(decoded.has_value());
     Status done = wire::check_owned(world_.terms_of(from), *decoded);
     if (done) done = std::visit(PushHandler{*this, *local, from}, *decoded);
-    if (!done) refuse(from, done.error());
+    if (done) return;
+    if (done.error().code == ErrorCode::kCorrupt) {
+      const auto* elected = std::get_if<wire::Elected>(&*decoded);
+      check_refusal_is_allowed(elected != nullptr ? std::optional(elected->term) : std::nullopt, done.error());
+    }
+    refuse(from, done.error());
   });
 }
 
@@ -458,7 +463,7 @@ void Node::catch_up(Node& peer) {
     const Status done =
         local->acceptor().catch_up({"node", static_cast<uint16_t>(peer.id())}, view.membership.generation,
                                    view.log_term, view.history, view.flush_lsn);
-    record_catch_up(peer.id(), done);
+    record_catch_up(peer.id(), view.log_term, done);
   });
 }
 
@@ -470,16 +475,16 @@ void Node::follow() {
     if (!donor) return;
     if (const Node* peer = world_.node(donor->safekeeper_id)) expect_truncation(peer->last_reported().history);
     const Status done = local->acceptor().catch_up_with(*donor, {"node", static_cast<uint16_t>(donor->safekeeper_id)});
-    record_catch_up(donor->safekeeper_id, done);
+    record_catch_up(donor->safekeeper_id, donor->log_term, done);
   });
 }
 
-void Node::record_catch_up(uint64_t donor, const Status& done) {
+void Node::record_catch_up(uint64_t donor, uint64_t log_term, const Status& done) {
   world_.trace("node {} catches up from {}: {}", id_, donor, done ? "done" : done.error().message);
   if (done)
     ++world_.stats.catch_ups;
   else if (done.error().code == ErrorCode::kCorrupt)
-    check_refusal_is_allowed(done.error());
+    check_refusal_is_allowed(log_term, done.error());
 }
 
 Result<TermHistory> Node::read_history(const HostPort& from) {

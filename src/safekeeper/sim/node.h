@@ -86,8 +86,9 @@ class Node {
                         const safekeeper::Environment::WalConsumer& consume);
   void reply(int to, const wire::AcceptorMessage& message);
   void refuse(int to, const Error& error);
-  void check_refusal_is_allowed(const Error& error);
-  void record_catch_up(uint64_t donor, const Status& done);
+  // `offered_term` is the term whose log the refused message told this node to adopt, if it did so.
+  void check_refusal_is_allowed(std::optional<uint64_t> offered_term, const Error& error);
+  void record_catch_up(uint64_t donor, uint64_t log_term, const Status& done);
   void expect_truncation(const TermHistory& next);
   Result<wire::MembershipReply> apply_change(safekeeper::Timeline& timeline,
                                              const walclient::MembershipChange::Message& message);

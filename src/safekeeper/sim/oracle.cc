@@ -42,10 +42,10 @@ void Oracle::on_record_written(uint64_t term, ByteView record) {
   ++records_;
 }
 
-void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
+void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end, bool may_come_from_skip) {
   if (end <= start_) return;
-  // A member that skipped expired WAL reports the WAL up to the end of the skip (horizon_.lsn) as committed, with term
-  // 0 because it does not know the term. There is nothing to check here. check_log() verifies that member's WAL.
+  // A member that skipped expired WAL reports the WAL up to the end of the skip (horizon_.lsn) as committed. It reports
+  // term 0 if its term history is trimmed and lacks the term. Only check_log() can verify that member's WAL.
   if (end == horizon_.lsn && term == 0) return;
   const auto found = logs_.find(term);
   if (found == logs_.end())
@@ -66,9 +66,9 @@ void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
         to_string(end), term));
   }
   // Expired WAL may have been committed in a later term than the one that wrote it, so the terms between may lack it. A
-  // member that skips it still reports the term that wrote it, and so do the peers that learn the commit from that
-  // member.
-  if (end <= horizon_.lsn) return;
+  // member that skips it reports the term that wrote it, if it knows that term. So do the peers that learn the commit
+  // from that member.
+  if (may_come_from_skip && end <= horizon_.lsn) return;
   for (const auto& [later, known] : logs_) {
     if (later > term && !is_range_equal(known.bytes, log.bytes, log.committed_bytes, size)) {
       return report_violation(
@@ -84,10 +84,8 @@ void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
   ++commits_;
 }
 
-bool Oracle::has_term_without(uint64_t first_term, Lsn committed_end) const {
-  return std::any_of(logs_.lower_bound(first_term), logs_.end(), [&](const auto& entry) {
-    return !is_range_equal(entry.second.bytes, committed_, 0, committed_end - start_);
-  });
+bool Oracle::lacks_committed_wal(uint64_t term, Lsn committed_end) const {
+  return has_term(term) && !is_range_equal(log(term), committed_, 0, committed_end - start_);
 }
 
 void Oracle::check_log(const std::string& reporter, uint64_t term, ByteView held) {

@@ -31,15 +31,16 @@ class Oracle {
   void on_record_written(uint64_t term, ByteView record);
   const Bytes& log(uint64_t term) const { return logs_.at(term).bytes; }
   bool has_term(uint64_t term) const { return logs_.contains(term); }
-  // Returns true if the log of a term from `first_term` on lacks some of the committed WAL before `committed_end`.
-  bool has_term_without(uint64_t first_term, Lsn committed_end) const;
+  // Returns true if `term` was won and its log lacks some of the committed WAL before `committed_end`.
+  bool lacks_committed_wal(uint64_t term, Lsn committed_end) const;
   Lsn end_of(uint64_t term) const { return start_ + logs_.at(term).bytes.size(); }
 
   // -- reports by nodes, computes and readers -------------------------------------------------------------------------
 
   // Records that `reporter` reports the log of `term` as committed up to `end`. Checks that this WAL was written,
-  // matches what was committed before, ends at a record end, and is part of all later terms.
-  void on_committed(const std::string& reporter, uint64_t term, Lsn end);
+  // matches what was committed before, ends at a record end, and is part of all later terms. The last check is left out
+  // for expired WAL if `may_come_from_skip`, which means that the report may stem from a member that skipped that WAL.
+  void on_committed(const std::string& reporter, uint64_t term, Lsn end, bool may_come_from_skip);
   // Checks byte by byte that `held`, the WAL that `reporter` has up to its flush_lsn, is a prefix of the log of `term`.
   void check_log(const std::string& reporter, uint64_t term, ByteView held);
   // Checks that a generation always identifies the same membership.

@@ -442,8 +442,9 @@ bool World::have_all_reached(Lsn target) {
   return std::ranges::all_of(readers_, [&](const auto& reader) { return reader->position() >= target; });
 }
 
-// Returns true if a member of `newest` accepts no WAL until a changer updates it. Such a member has a membership without
-// itself. A proposer cannot replace that membership, because the member has promised a generation above `newest`.
+// Returns true if a member of `newest` accepts no WAL until a changer updates it. Such a member has a membership
+// without itself. A proposer cannot replace that membership, because the member has promised a generation above
+// `newest`.
 bool World::has_member_blocked_by_promise(const wire::Membership& newest) const {
   return std::ranges::any_of(newest.members, [&](const wire::Member& member) {
     const auto timeline = nodes_.at(member.id)->timeline();
