@@ -23,6 +23,16 @@ def wait_for_finding(cluster, text):
     wait_until(lambda: text in cluster.helium("status"), 90, f"'{text}' in the status", 0.3)
 
 
+def run_during_handover(cluster, *command):
+    """Repeats an idempotent command that the leader's exit interrupts. A drained leader exits a moment after the drain returns."""
+    def succeeds():
+        result = cluster.run(*command, check=False)
+        assert result.returncode == 0 or "may have taken effect" in result.stderr, result
+        return result.returncode == 0
+
+    wait_until(succeeds, 90, f"the success of {command}", 0.2)
+
+
 def stored_version(host):
     return json.loads((host.disk / ".helium/config.json").read_text())["cluster_version"]
 
@@ -94,7 +104,7 @@ def test_control_nodes_of_both_releases_can_lead(one_machine):
     a, b, c = cluster.hosts.values()
     for leader in "bca":
         for name in cluster.hosts:
-            cluster.helium("node", *(["undrain", name] if name == leader else ["drain", name, "--no-wait"]))
+            run_during_handover(cluster, "node", *(["undrain", name] if name == leader else ["drain", name, "--no-wait"]))
             rename_eventually(cluster, "changing")
         wait_until(lambda: wait_for_leader(cluster) == leader, 90, f"{leader} to lead")
         rename_eventually(cluster, f"led by {leader}")
