@@ -12,8 +12,9 @@
 namespace helium::walclient {
 namespace {
 
-// The number of rounds in which to try deleting the timeline from a removed member. After that the change finishes
-// anyway, and that safekeeper keeps the timeline and may not know that it was removed.
+// The number of rounds in which to try updating the members that lack the new membership, and deleting the timeline
+// from a removed one. After that the change finishes anyway. The removed safekeeper then keeps the timeline and may not
+// know that it was removed.
 constexpr int kCleaningRoundsMax = 3;
 // If a new member receives no WAL for this many rounds, assume that no compute is sending any, and make the member
 // fetch it from another safekeeper.
@@ -195,10 +196,12 @@ void MembershipChange::advance_from(const wire::Membership& current) {
     const auto needs_cleanup = [&](const wire::Member& member) {
       return replies_.contains(member.id) && !deleted_.contains(member.id) && !wire::is_member(current, member.id);
     };
-    const auto is_outdated = [&](const wire::Member& member) {
-      return replies_.contains(member.id) && replies_.at(member.id).membership != current;
+    // A member that has not responded yet counts too, because a round may end before the slowest response arrives.
+    const auto may_be_outdated = [&](const wire::Member& member) {
+      return replies_.contains(member.id) ? replies_.at(member.id).membership != current
+                                          : !missing_.contains(member.id);
     };
-    const bool is_clean = config_.abort ? std::ranges::none_of(current.members, is_outdated)
+    const bool is_clean = config_.abort ? std::ranges::none_of(current.members, may_be_outdated)
                                         : std::ranges::none_of(current.previous, needs_cleanup);
     state_ = is_clean || ++cleaning_rounds_ > kCleaningRoundsMax ? State::kDone : State::kCleaning;
     return;

@@ -172,7 +172,8 @@ class SafekeeperPlanner {
     }
     // This comes last, so that a member which cannot store the membership does not delay its own replacement.
     const auto is_up = [&](const MemberView& member) { return member.copy != Copy::kLost && sites_.is_up(member.id); };
-    return timeline.has_outdated_member && std::ranges::all_of(timeline.members, is_up) &&
+    return timeline.has_outdated_member &&
+           std::cmp_greater(std::ranges::count_if(timeline.members, is_up), timeline.members.size() / 2) &&
            end_unfinished_change(timeline);
   }
 

@@ -87,6 +87,11 @@ TEST(AutomaticPlacement, AFormerMemberIsRemovedOnlyWhenAllMembersKnowOfTheChange
   EXPECT_EQ(only_move().kind, Move::Kind::kRemoveCopy);
   timeline.has_outdated_member = true;
   EXPECT_TRUE(only_move().is_abort);
+  view.safekeepers[1].health.state = Health::State::kDown;
+  EXPECT_TRUE(only_move().is_abort) << "the outdated member may be needed for a quorum";
+  view.safekeepers[0].health.state = Health::State::kDown;
+  EXPECT_TRUE(plan(view, {}, {}, {}).moves.empty()) << "an abort needs a majority";
+  view.safekeepers[0].health.state = view.safekeepers[1].health.state = Health::State::kUp;
   timeline.members[1].copy = kLost;
   EXPECT_EQ(only_move().kind, Move::Kind::kAddSafekeeper) << "the replacement of a lost member comes first";
 }

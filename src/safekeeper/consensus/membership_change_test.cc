@@ -181,6 +181,10 @@ MembershipChange::Config replace(uint8_t changer, uint64_t remove, uint64_t add)
           .known = member_list({1, 2, 3})};
 }
 
+MembershipChange::Config abort_config(uint8_t changer) {
+  return {.id = ChangerId{{changer}}, .add = {}, .abort = true, .known = member_list({1, 2, 3})};
+}
+
 TEST(MembershipChange, LateDeleteSparesAMemberThatRejoined) {
   World world;
   MembershipChange out(replace(1, 3, 4)), back(replace(2, 1, 3));
@@ -378,6 +382,45 @@ TEST(MembershipChange, MemberWithAHigherPromiseStillGetsTheFinalMembership) {
   EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.describe_status();
   EXPECT_EQ(wire::to_string(world.at(2).state().membership), wire::to_string(world.newest()));
   EXPECT_FALSE(world.has(3));
+  world.check_chain();
+}
+
+// Only member 3 accepts its own removal, which is then undone. It promises a higher generation meanwhile, so it accepts
+// neither WAL nor the newest membership.
+void block_member_3(World& world) {
+  MembershipChange removal(replace(1, 3, 4));
+  ASSERT_EQ(world.run_until(removal, State::kFilling), State::kFilling);
+  ASSERT_EQ(world.run_until(removal, State::kAccepting), State::kAccepting);
+  world.down = {1, 2, 4};
+  world.round(removal);
+  world.down = {3};
+  MembershipChange undo(abort_config(2));
+  ASSERT_EQ(world.run(undo), State::kDone);
+  world.down = {};
+  world.at(3).install(*world.at(3).on_prepare({world.newest().generation + 1, ChangerId{{1}}}).persist);
+  ASSERT_FALSE(wire::is_member(world.at(3).state().membership, 3));
+  ASSERT_TRUE(wire::is_member(world.newest(), 3));
+}
+
+TEST(MembershipChange, AbortUpdatesAMemberThatMissesItsFirstRound) {
+  World world;
+  ASSERT_NO_FATAL_FAILURE(block_member_3(world));
+  MembershipChange abort(abort_config(3));
+  world.down = {3};
+  world.round(abort);
+  world.down = {};
+  EXPECT_EQ(world.run(abort), State::kDone);
+  EXPECT_EQ(wire::to_string(world.at(3).state().membership), wire::to_string(world.newest()));
+  world.check_chain();
+}
+
+TEST(MembershipChange, AbortUpdatesAMemberWhileAnotherIsDown) {
+  World world;
+  ASSERT_NO_FATAL_FAILURE(block_member_3(world));
+  world.down = {2};
+  MembershipChange abort(abort_config(3));
+  EXPECT_EQ(world.run(abort), State::kDone) << abort.describe_status();
+  EXPECT_EQ(wire::to_string(world.at(3).state().membership), wire::to_string(world.newest()));
   world.check_chain();
 }
 

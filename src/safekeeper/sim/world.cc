@@ -455,7 +455,7 @@ bool World::has_member_blocked_by_promise(const wire::Membership& newest) const 
 }
 
 // Starts a changer that finishes a half-done membership change, if there is one. The placement controller runs an abort
-// if a member has an old generation and all members are up. This function does so only where nothing else can help, so
+// if a member has an old generation and most members are up. This function does so only where nothing else can help, so
 // that the other cases still test the proposer.
 void World::resume_change() {
   const wire::Membership* newest = newest_membership();
