@@ -266,7 +266,7 @@ Status serve_cluster(control::Engine& engine) {
     }
     if (nodes::should_hand_over_leadership(engine, node_reports)) break;
     if (placement.knows_better_leader()) {
-      log::info("another control node reaches more nodes or has better storage, so this one hands over");
+      log::info("another control node may reach more nodes or has better storage, so this one hands over");
       break;
     }
     metrics.update(engine.counts());

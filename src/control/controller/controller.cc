@@ -115,9 +115,13 @@ Status Controller::detect(state::Cluster& cluster) {
              !nodes::lacks_store_alone(cluster.config, recent, id) &&
              std::ranges::count(control.failed, cluster.config.find_node(id)->name) == 0;
     };
+    const bool has_successor = std::ranges::any_of(candidates, can_lead);
+    const bool do_most_work = control.working() > control.count / 2;
+    if (election::has_won_election())
+      better_leader_.check_opinions(detector_, has_successor && do_most_work, monotonic_now());
     is_unfit_to_lead_ = (detector_.health({placement::Subject::Kind::kNode, own}).is_down() ||
                          nodes::lacks_store_alone(cluster.config, recent, own)) &&
-                        reports_.recent(2s).contains(own) && std::ranges::any_of(candidates, can_lead);
+                        reports_.recent(2s).contains(own) && has_successor;
   }
   return peers_.poll(cluster, [this, candidates](state::NodeId node, placement::Millis requested_at,
                                                  std::vector<placement::Opinion> opinions) {

@@ -40,7 +40,8 @@ class Controller {
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
-  // Returns true if this leader should hand over, because another control node reaches more nodes or has a better disk.
+  // Returns true if this leader should hand over, because another control node may reach more nodes or has a better
+  // disk.
   bool knows_better_leader() const;
   // Adds GET /v1/placement, which returns status(), the route for this node's opinions, and those of Restarts.
   void add_routes(http::Server& server);

@@ -109,11 +109,18 @@ Health Detector::agreed(Subject subject) const {
   std::vector<Health> all{health(subject)};
   for (const auto& [node, peer] : peers_) {
     const auto found = std::ranges::find(peer.opinions, subject, &Opinion::subject);
-    if (found != peer.opinions.end() && updated_at_ < peer.requested_at + kOpinionLifetime)
-      all.push_back(found->health);
+    if (found != peer.opinions.end() && is_recent(peer)) all.push_back(found->health);
   }
   return agree(all, 1 + peers_.size());
 }
+
+bool Detector::has_most_opinions() const {
+  size_t known = 1;
+  for (const auto& [node, peer] : peers_) known += !peer.opinions.empty() && is_recent(peer);
+  return known > (1 + peers_.size()) / 2;
+}
+
+bool Detector::is_recent(const Peer& peer) const { return updated_at_ < peer.requested_at + kOpinionLifetime; }
 
 Health agree(std::span<const Health> opinions, size_t control_nodes) {
   const auto most = [&](auto holds) {

@@ -72,6 +72,8 @@ class Detector {
   void receive_opinions(uint64_t node, Millis requested_at, std::vector<Opinion> opinions);
   // Returns what most control nodes think, including this one.
   Health agreed(Subject subject) const;
+  // Returns true if the opinions of most control nodes are known. Otherwise agreed() finds nothing up or down.
+  bool has_most_opinions() const;
 
  private:
   struct Entry {
@@ -89,6 +91,7 @@ class Detector {
     Millis requested_at{};
     std::vector<Opinion> opinions{};
   };
+  bool is_recent(const Peer& peer) const;
 
   std::vector<Entry> entries_;
   std::map<uint64_t, Peer> peers_;

@@ -79,6 +79,20 @@ def test_an_endpoint_leaves_a_node_on_which_its_agent_takes_long_to_crash(cluste
     assert stored_values(cluster) == [0, 1]
 
 
+@pytest.mark.parametrize("fault", ["blocked_outgoing_port:control", "blocked_outgoing_port:control+blocked_port:control"], ids=["outgoing", "both"])
+def test_a_leader_that_cannot_ask_the_other_control_nodes_hands_over(cluster, fault):
+    """It still reaches etcd, and keeps its lease. Without the opinions of the others, it could never fail anything over."""
+    leader = cluster.leader()
+    if cluster.host_of_endpoint(cluster.main) is not leader:
+        cluster.helium("endpoint", "move", cluster.main.endpoint_id, leader.name)
+    with ZoneFaults(cluster, None).inject(f"{fault}+crash_loop:postmaster", leader):
+        wait_until(lambda: cluster.host_of_endpoint(cluster.main) is not leader, 90, "the failover of the endpoint", 0.3)
+        insert_eventually(ViaProxy(cluster.main, cluster.host), 1)
+        assert cluster.leader() is not leader
+    cluster.wait_until_redundant()
+    assert stored_values(cluster) == [0, 1]
+
+
 def test_a_shard_leaves_a_pageserver_that_keeps_crashing_before_it_has_caught_up(cluster):
     """Each restart is too short for the pageserver to count as down."""
     faults, host = ZoneFaults(cluster, None), host_of_pageserver(cluster)
