@@ -381,7 +381,7 @@ Status MergeAttempt::run_first_script() {
   if (!input_.is_target_base) {
     activity_ = "check the tables whose columns the source changed";
     HELIUM_TRY(missed_rows_->check_locked_tables(outcome_));
-    HELIUM_TRY(check_tables_dropped_in_source(session_, job_.diff, *schema_, log_, outcome_));
+    HELIUM_TRY(check_tables_dropped_in_source(session_, input_, job_.diff, *schema_, log_, outcome_));
     HELIUM_TRY(check_columns_dropped_in_source(session_, job_.base, *schema_, log_, outcome_));
     if (!outcome_.problems.empty()) return {};
   }

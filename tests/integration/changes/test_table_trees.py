@@ -43,6 +43,9 @@ COPY = "CREATE TABLE q (LIKE t INCLUDING ALL); INSERT INTO q SELECT * FROM p1; D
 RELOAD = DETACH + "CREATE TABLE q PARTITION OF t FOR VALUES FROM (0) TO (10); INSERT INTO t SELECT * FROM p1;"
 INHERIT = "CREATE TABLE p3 (PRIMARY KEY (id)) INHERITS (t);"
 NEW_ROW = "INSERT INTO p3 VALUES (22, 7, 70);"
+RELEASE = "ALTER TABLE p1 NO INHERIT t;"
+MOVE = "WITH moved AS (DELETE FROM p1 WHERE n = 10 RETURNING *) INSERT INTO {0} SELECT * FROM moved;"
+NEW_ROOT = "CREATE TABLE top (LIKE t) PARTITION BY RANGE (id); ALTER TABLE top ATTACH PARTITION t DEFAULT;"
 # The base, and the statements.
 TREE_CHANGES = {
     "a new partition": (PARTITIONS, CREATE),
@@ -60,10 +63,15 @@ TREE_CHANGES = {
     "a partition that is copied to the default": (PARTITIONS, COPY + "INSERT INTO t SELECT * FROM q; DROP TABLE q;"),
     "a detached partition that is emptied": (PARTITIONS, DETACH + "INSERT INTO t SELECT * FROM p1; DELETE FROM p1;"),
     "a reloaded partition": (PARTITIONS, RELOAD),
+    "a detached partition that is copied": (PARTITIONS, DETACH + "INSERT INTO t SELECT * FROM p1;"),
+    "a new root above the partitioned table": (PARTITIONS, NEW_ROOT),
     "a new child": (INHERITANCE, INHERIT),
     "a new child with a row": (INHERITANCE, INHERIT + NEW_ROW),
     "an adopted child": (INHERITANCE, "ALTER TABLE s INHERIT t;"),
-    "a released child": (INHERITANCE, "ALTER TABLE p1 NO INHERIT t;"),
+    "a released child": (INHERITANCE, RELEASE),
+    "a released child that is copied": (INHERITANCE, RELEASE + "INSERT INTO p2 SELECT * FROM p1;"),
+    "a replaced child": (INHERITANCE, RELEASE + "INSERT INTO empty SELECT * FROM p1; ALTER TABLE empty INHERIT t;"),
+    "a row that moves to an adopted child": (INHERITANCE, "ALTER TABLE empty INHERIT t;" + MOVE.format("empty")),
     "a dropped child": (INHERITANCE, "DROP TABLE p1;"),
 }
 # {0} is a table.
@@ -87,6 +95,8 @@ COLUMN_CHANGES = {
 }
 ROW_CHANGES = ["INSERT INTO t VALUES (3, 8, 80);", "INSERT INTO s VALUES (23, 8, 80);", "UPDATE t SET c = 9 WHERE id = 1;",
                "UPDATE t SET c = 9 WHERE id = 35;", "DELETE FROM t WHERE id = 1;", "DELETE FROM t WHERE id = 35;"]
+# These find their row in any table of the tree, also if it has another key.
+DELETE, UPDATE, NEW_KEY = "DELETE FROM t WHERE n = 10;", "UPDATE t SET c = 9 WHERE n = 10;", "UPDATE t SET id = 50 WHERE n = 10;"
 
 TABLES = """
     SELECT oid::regclass::text, pg_get_expr(relpartbound, oid), ARRAY(SELECT inhparent::regclass::text FROM pg_inherits WHERE inhrelid = c.oid),
@@ -137,6 +147,13 @@ def sequences(database, tree_change):
     return [tree_change, *(each for each in combined if contents(database, each))]
 
 
+def other_tree_changes(name):
+    """Omits those that share a statement with `name`. That is merged once, so there is no order in which PostgreSQL could run both."""
+    base, tree_change = TREE_CHANGES[name]
+    return [other for other_base, other in TREE_CHANGES.values() if other_base == base and other != tree_change and
+            not any(each in other and each in tree_change for each in (CREATE, DETACH, INHERIT, RELEASE, "empty INHERIT", "DROP TABLE p1"))]
+
+
 def sample(name, cases):
     return random.Random(name).sample(cases, min(len(cases), int(os.environ.get("HELIUM_TREE_CASES", 12))))
 
@@ -148,7 +165,6 @@ def assert_none_is_wrong(outcomes):
 
 
 SPLIT_NEW, REPLACE = TREE_CHANGES["a split into a new table"][1], TREE_CHANGES["a replaced partition"][1]
-NEW_ROOT = "CREATE TABLE top (LIKE t) PARTITION BY RANGE (id); ALTER TABLE top ATTACH PARTITION t DEFAULT;"
 CONVERT, ADD = COLUMN_CHANGES["converted values"], COLUMN_CHANGES["a column with a default"]
 # The base, the statements of the source and of the target, and the problem that stops the merge.
 MERGES = {
@@ -163,7 +179,7 @@ MERGES = {
     "a constraint misses a new root": (PARTITIONS, "ALTER TABLE t ADD CHECK (c > 0)", NEW_ROOT, "missed_rows"),
     "a partition of the target stays not null": (PARTITIONS, COLUMN_CHANGES["no not null"].format("t"), CREATE, "missed_rows"),
     "an insert misses a reloaded partition": (PARTITIONS, RELOAD, ROW_CHANGES[0], "missed_rows"),
-    "a delete below a new root misses a split": (PARTITIONS, ROW_CHANGES[5] + NEW_ROOT, SPLIT_NEW, "missed_rows"),
+    "a delete below a new root misses a split": (PARTITIONS, ROW_CHANGES[5] + NEW_ROOT, SPLIT_NEW, "changed_key"),
     "an update misses a reloaded partition": (PARTITIONS, ROW_CHANGES[2] + DETACH, RELOAD, "missed_rows"),
     "a default misses a partition of the target": (PARTITIONS, ADD.format("t"), CREATE, "missed_rows"),
     "a default misses a partition of the source": (PARTITIONS, CREATE + NEW_ROW, ADD.format("t"), "missed_rows"),
@@ -176,6 +192,20 @@ MERGES = {
     "a delete misses a detached partition": (PARTITIONS, "DELETE FROM t WHERE id = 1", DETACH, "missed_rows"),
     "a deleted row is in a split partition": (PARTITIONS, SPLIT_NEW, "DELETE FROM t WHERE id = 35", "changed_key"),
     "a deleted row is in a replaced partition": (PARTITIONS, REPLACE, "DELETE FROM t WHERE id = 1", "missed_rows"),
+    "a deleted row has left a detached partition": (PARTITIONS, DELETE + DETACH, NEW_KEY, "changed_key"),
+    "a deleted row has moved below a new root": (PARTITIONS, DELETE + NEW_ROOT, NEW_KEY, "changed_key"),
+    "a deleted row has entered a detached partition": (PARTITIONS, "DELETE FROM t WHERE n = 40;" + DETACH, "UPDATE t SET id = 5 WHERE n = 40",
+                                                       "changed_key"),
+    "a deleted row has left a dropped partition": (PARTITIONS, DELETE + "DROP TABLE p1", NEW_KEY, "changed_key"),
+    "a deleted row has left a dropped child": (INHERITANCE, DELETE + "DROP TABLE p1", MOVE.format("p2"), "changed_key"),
+    "a deleted row has left an attached table": (PARTITIONS, "DELETE FROM s", ATTACH + "UPDATE t SET id = 5 WHERE n = 30", "changed_key"),
+    "a deleted row has moved to another child": (INHERITANCE, DELETE, MOVE.format("p2"), "changed_key"),
+    "a row that moves to another child is deleted": (INHERITANCE, MOVE.format("p2"), DELETE, "changed_key"),
+    "both sides delete a row while a partition is dropped": (PARTITIONS, DELETE + "DROP TABLE p2", DELETE + CREATE, None),
+    "a delete misses the copy of a released child": (INHERITANCE, DELETE, TREE_CHANGES["a released child that is copied"][1], "missed_rows"),
+    "a row changes while another child is released": (INHERITANCE, ROW_CHANGES[3], RELEASE, None),
+    "an update below a new root misses a copy": (PARTITIONS, UPDATE + NEW_ROOT, TREE_CHANGES["a detached partition that is copied"][1],
+                                                 "missed_rows"),
     "a partition swaps names by itself": (PARTITIONS, DETACH + COLUMN_CHANGES["swapped names"].format("p1") + REATTACH, None, "unsupported"),
 }
 # The base, the statements, and the outcome.
@@ -198,6 +228,11 @@ def test_a_merge_in_which(fork, name):
         fork(base).change(source, target).blocked(problem)
     else:
         assert try_merge(fork(base), source, target) == "right"
+
+
+@one_version
+def test_a_resolution_does_not_duplicate_a_row_that_has_moved_to_another_child(fork):
+    fork(INHERITANCE).change(UPDATE, MOVE.format("p2")).blocked("changed_key", default_choice="source")
 
 
 @one_version
@@ -241,12 +276,23 @@ def test_a_script_in_which(states, name):
 def test_a_merge_is_right_or_stops_if_the_other_side_has(fork, name):
     base, tree_change = TREE_CHANGES[name]
     others = [change.format(table) for change in COLUMN_CHANGES.values() for table in ["t", "s"][:1 + (" s " in tree_change)]]
-    # A change that both sides have made is merged once, so there is no order in which PostgreSQL could run both.
-    others += ROW_CHANGES + [other for other_base, other in TREE_CHANGES.values() if other_base == base and other > tree_change and
-                             not any(each in other and each in tree_change for each in (CREATE, DETACH, INHERIT, "DROP TABLE p1"))]
+    others += ROW_CHANGES + [other for other in other_tree_changes(name) if other > tree_change]
     valid = fork(base).target
     cases = [sides for other in others if contents(valid, other) for sides in ((tree_change, other), (other, tree_change))]
     assert_none_is_wrong([try_merge(fork(base), *sides) for sides in sample(name, cases)])
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", TREE_CHANGES)
+def test_a_merge_is_right_or_stops_if_one_side_has_changed_a_row_and_has(fork, name):
+    base, tree_change = TREE_CHANGES[name]
+    changes = [row_change + tree_change for row_change in (DELETE, UPDATE, NEW_KEY, ROW_CHANGES[0])]
+    others = [DELETE, NEW_KEY, *([MOVE.format("p2")] if base == INHERITANCE else []), *other_tree_changes(name)]
+    valid = fork(base).target
+    pairs = list(itertools.product([each for each in changes if contents(valid, each)], others))
+    assert_none_is_wrong([try_merge(fork(base), *sides) for sides in sample(name, pairs + [pair[::-1] for pair in pairs])
+                          if contents(valid, *sides) or contents(valid, *sides[::-1])])
 
 
 @pytest.mark.long

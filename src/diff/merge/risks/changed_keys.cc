@@ -7,7 +7,7 @@
 #include "common/base/text/json.h"
 #include "diff/base/queries.h"
 #include "diff/merge/risks/keys_reused_in_target.h"
-#include "diff/merge/risks/table_trees.h"
+#include "diff/merge/risks/related_tables.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
 #include "diff/merge/rows/target_table.h"
@@ -33,9 +33,18 @@ void add_moved_row(const MergeInput& input, const TableLayout& table, const char
       outcome);
 }
 
+void add_row_in_other_table(const MergeInput& input, const TableLayout& table, Outcome& outcome) {
+  add_changed_key(input, table.display_name(),
+                  fmt::format("the target lacks a row of table {} that the source has updated or deleted, and may have "
+                              "moved it to another table of the same tree, so the merge could lose that change",
+                              table.display_name()),
+                  outcome);
+}
+
 // The target lacks rows that the source has updated. This looks for their old values among the target's newer rows.
+// `has_rows_elsewhere` is that of RelatedTables. Those tables can have other columns, so they are not searched.
 Status check_rows_moved_in_target(Session& session, BaseRows& base, const MergeInput& input, const StagedTable& table,
-                                  Outcome& outcome) {
+                                  bool has_rows_elsewhere, Outcome& outcome) {
   constexpr size_t kRowsMax = 100'000;  // With more, it assumes that it would find one.
   const TableLayout& layout = table.layout();
   const auto hash_of = [&](const auto& value_at) {
@@ -52,6 +61,10 @@ Status check_rows_moved_in_target(Session& session, BaseRows& base, const MergeI
     return {};
   }));
   if (missing.empty()) return {};
+  if (has_rows_elsewhere) {
+    add_row_in_other_table(input, layout, outcome);
+    return {};
+  }
   bool is_found = missing.size() == kRowsMax;
   HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, table.sql().target(), input.fork));
   if (base.is_missed()) return {};
@@ -64,9 +77,13 @@ Status check_rows_moved_in_target(Session& session, BaseRows& base, const MergeI
 }
 
 Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeInput& input, const StagedTable& table,
-                                  bool source_has_inserted, Outcome& outcome) {
+                                  bool source_has_inserted, bool has_rows_elsewhere, Outcome& outcome) {
   HELIUM_ASSIGN(const std::vector<Row> deleted, session.query(table.sql().find_row_deleted_by_both()));
   if (deleted.empty()) return {};
+  if (!source_has_inserted && has_rows_elsewhere) {
+    add_row_in_other_table(input, table.layout(), outcome);
+    return {};
+  }
   if (!source_has_inserted) {
     HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, table.sql().target(), input.fork));
     if (base.is_missed()) return {};
@@ -77,7 +94,7 @@ Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeI
   add_changed_key(
       input, name,
       fmt::format("both sides removed the same key from table {}, and the {} may have given its row another "
-                  "key, so the merge could duplicate the row or keep a deleted one",
+                  "key or table, so the merge could duplicate the row or keep a deleted one",
                   name, source_has_inserted ? "source" : "target"),
       outcome);
   return {};
@@ -252,29 +269,26 @@ Status check_changes_of_replaced_rows(Session& session, const MergeInput& input,
 Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome) {
   const ForeignKeysByTable foreign_keys = merge.has_changes() ? group_foreign_keys(merge) : ForeignKeysByTable();
-  // A row can have moved to any table of its partition tree, in the base, in the source or in the target.
-  const auto roots_of = [&](const StagedTable& table) {
-    std::set<uint32_t> roots = find_roots_in_target(merge, table.changes());
-    roots.insert(table.layout().root_oid);
-    return roots;
-  };
-  std::set<uint32_t> roots_with_inserts;
+  const RelatedTables related(merge);
+  std::set<std::optional<size_t>> groups_with_inserts;
   for (const StagedTable& table : tables)
-    if (table.outcome().writes.inserted > 0) roots_with_inserts.merge(roots_of(table));
+    if (table.outcome().writes.inserted > 0) groups_with_inserts.insert(related.group_of(table.changes().b->oid));
   for (const StagedTable& table : tables) {
     const TableLayout& layout = table.layout();
     const WriteCounts& writes = table.outcome().writes;
     if (!layout.has_key) continue;
+    const uint32_t oid = table.changes().b->oid;
+    const bool has_rows_elsewhere = related.has_rows_elsewhere(oid);
     if (writes.deleted > 0) {
-      const bool has_inserts =
-          std::ranges::any_of(roots_of(table), [&](uint32_t root) { return roots_with_inserts.contains(root); });
-      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, has_inserts, outcome));
+      const bool has_inserts = groups_with_inserts.contains(related.group_of(oid));
+      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, has_inserts, has_rows_elsewhere, outcome));
     }
     if (writes.deleted > 0 && writes.inserted > 0) {
       HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_change_of_moved_row()));
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
-    if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
+    if (writes.updated > 0)
+      HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, has_rows_elsewhere, outcome));
     if (writes.updated + writes.deleted > 0 || table.has_replaced_rows())
       HELIUM_TRY(check_references_to_reused_keys(session, base, input, merge, foreign_keys, tables, table, outcome));
     if (table.has_replaced_rows()) HELIUM_TRY(check_changes_of_replaced_rows(session, input, table, outcome));

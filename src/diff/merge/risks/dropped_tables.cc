@@ -11,6 +11,7 @@
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
+#include "diff/merge/risks/related_tables.h"
 #include "diff/merge/rows/row_sql.h"
 #include "diff/schema/schema_diff.h"
 
@@ -59,6 +60,24 @@ Result<Row> count_new_rows(Session& session, const Relation& table, const DiffTa
                   fmt::join(present, ", "), quote_qualified(table.schema, table.name), except));
 }
 
+// The source may have deleted a row before it dropped the table, and that delete would miss the row in another table.
+// `added` is the number from count_new_rows().
+Status check_moved_rows(Session& session, const MergeInput& input, const Relation& table, const DiffTable& changes,
+                        int64_t added, Outcome& outcome) {
+  HELIUM_ASSIGN(const Row all,
+                session.query_one("SELECT count(*) FROM ONLY " + quote_qualified(table.schema, table.name)));
+  if (std::cmp_greater_equal(all.number(0) - added, changes.deleted)) return {};
+  add_risk(
+      input, outcome,
+      {.kind = "changed_key",
+       .message = fmt::format("the target has changed or removed rows of table {}, which the merge drops, and may have "
+                              "moved them to another table of the same tree, where they would remain",
+                              table.display_name()),
+       .hint = "Find those rows with 'helium diff', and delete them in the target if they should not remain.",
+       .object = table.display_name()});
+  return {};
+}
+
 Status add_table_conflict(const Relation& table, const TableConflict& conflict, ConflictLog& log, Outcome& outcome) {
   TableOutcome counts{.schema = table.schema, .name = table.name};
   HELIUM_TRY(log.add_conflict({.schema = table.schema, .name = table.name}, conflict, counts));
@@ -103,9 +122,10 @@ Result<std::vector<Lock>> prepare_checks_of_dropped_data(BaseRows& base, const s
   return locks;
 }
 
-Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, const schema::SchemaMerge& merge,
-                                      ConflictLog& log, Outcome& outcome) {
+Status check_tables_dropped_in_source(Session& session, const MergeInput& input, const DiffReader& diff,
+                                      const schema::SchemaMerge& merge, ConflictLog& log, Outcome& outcome) {
   const schema::Catalog &base = merge.source().a, &target = merge.target().b;
+  const RelatedTables related(merge);
   for (const schema::ObjectId id : dropped_by_merge(merge, schema::Kind::kTable)) {
     const schema::ObjectId in_target = merge.target().matching.to_b[id];
     if (target[in_target].has("partition key") || target[in_target].has("unlogged")) continue;
@@ -119,6 +139,8 @@ Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, 
     if (changes) HELIUM_TRY(copy_deleted_rows(session, diff, *changes));
     HELIUM_ASSIGN(const Row added, count_new_rows(session, table, changes));
     if (changes) HELIUM_TRY(session.execute("DROP TABLE pg_temp.helium_merge_base"));
+    if (changes && input.merges_rows && related.has_remaining_table(id))
+      HELIUM_TRY(check_moved_rows(session, input, table, *changes, added.number(0), outcome));
     if (added.number(0) == 0) continue;
     const TableConflict conflict{.kind = "table_dropped_in_source",
                                  .count = added.number(0),

@@ -10,6 +10,7 @@
 #include "diff/merge/risks/base_rows.h"
 #include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/locks.h"
+#include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
 #include "diff/schema/schema_merge.h"
 
@@ -20,9 +21,10 @@ namespace helium::diff::merge {
 Result<std::vector<Lock>> prepare_checks_of_dropped_data(BaseRows& base, const schema::SchemaMerge& merge);
 
 // Adds a conflict for each table or partition that the source dropped, and in which the target has rows that the base
-// did not have. No script may have run yet. Errors: those of the session and of the files.
-Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, const schema::SchemaMerge& merge,
-                                      ConflictLog& log, Outcome& outcome);
+// did not have. If rows of the base are missing there and may be in a related table, it adds the risk "changed_key".
+// No script may have run yet. Errors: those of the session and of the files.
+Status check_tables_dropped_in_source(Session& session, const MergeInput& input, const DiffReader& diff,
+                                      const schema::SchemaMerge& merge, ConflictLog& log, Outcome& outcome);
 
 // Adds a conflict for each column that the source dropped, and whose values in the target are not those of the base.
 // The same conditions and errors apply.

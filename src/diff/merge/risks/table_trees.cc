@@ -126,8 +126,17 @@ class TreeCheck {
   const schema::CatalogIndex own_index_, merged_index_;
 };
 
-// The merge looks for a changed row in its partitioned table, or only in its partition if the source has given that
-// other parents or bounds. The target may have the row elsewhere, and a delete would then count as done.
+// Takes a table of the base that the target still has.
+bool has_lost_ancestor(const Comparison& target, ObjectId table) {
+  const std::vector<ObjectId> present = target.b.ancestors_of(target.matching.to_b[table]);
+  return std::ranges::any_of(target.a.ancestors_of(table), [&](ObjectId ancestor) {
+    return std::ranges::count(present, target.matching.to_b[ancestor]) == 0;
+  });
+}
+
+// The merge writes a changed row to its partitioned table. It writes directly to an inheritance child, and to a
+// partition to which the source has given other parents or bounds. If the target has taken such a table out of its
+// tree, the tree may have copies of its rows, and the change would reach only one of the two.
 void find_rows_elsewhere(const Summary& summary, const Side& source, const Side& target,
                          std::vector<std::string>& texts) {
   const auto& [base, now, matching] = target.from_base;
@@ -139,18 +148,15 @@ void find_rows_elsewhere(const Summary& summary, const Side& source, const Side&
   };
   const std::set<uint32_t> separate =
       schema::find_separate_partitions(source.from_base, schema::select_tables(source.from_base, {})).a;
-  std::set<ObjectId> extended_roots;  // of the target
-  for (const ObjectId id : target.placed)
-    if (now[id].link != kNone) extended_roots.insert(now.root_of(id));
   for (ObjectId id = 0; id < base.size(); ++id) {
-    if (base[id].kind != Kind::kTable || base[id].link == kNone || matching.to_b[id] == kNone) continue;
+    if (base[id].kind != Kind::kTable || matching.to_b[id] == kNone) continue;
     const ObjectId root = base.root_of(id);
-    if (separate.contains(base[id].oid)) {
+    if (root == id || separate.contains(base[id].oid)) {
       const DiffTable* const changes = changes_of(id);
-      if (changes && changes->updated + changes->deleted > 0 && extended_roots.contains(matching.to_b[root]))
-        texts.push_back(
-            fmt::format("{} gave {} other parents or bounds and changed its rows, while {} added partitions to {}",
-                        source.name, base.describe(id), target.name, base.describe(root)));
+      if (changes && changes->inserted + changes->updated + changes->deleted > 0 &&
+          has_lost_ancestor(target.from_base, id))
+        texts.push_back(fmt::format("{} took {} out of its tree while {} changed its rows", target.name,
+                                    base.describe(id), source.name));
     } else if (schema::has_left_its_tree(target.from_base, id) && changes_of(root) && changes_of(root)->deleted > 0) {
       texts.push_back(fmt::format("{} detached {} while {} deleted rows of {}", target.name, base.describe(id),
                                   source.name, base.describe(root)));
@@ -192,20 +198,6 @@ std::set<uint32_t> find_written_base_tables(const Comparison& source, const Diff
   if (id == kNone || (changes.a && source.b[id].link == kNone)) return oids;
   for (const ObjectId ancestor : source.b.ancestors_of(id))
     if (source.matching.to_a[ancestor] != kNone) oids.insert(source.a[source.matching.to_a[ancestor]].oid);
-  return oids;
-}
-
-std::set<uint32_t> find_roots_in_target(const schema::SchemaMerge& merge, const DiffTable& changes) {
-  const auto& [base, source, matching] = merge.source();
-  const ObjectId id = source.find_relation(changes.b->oid);
-  if (id == kNone) return {};
-  std::vector<ObjectId> roots{source.root_of(id)};
-  if (matching.to_a[id] != kNone) roots.push_back(matching.to_b[base.root_of(matching.to_a[id])]);
-  std::set<uint32_t> oids;
-  for (const ObjectId root : roots) {
-    const ObjectId merged = root == kNone ? kNone : merge.merged_object(root);
-    oids.insert(merged == kNone ? 0 : merge.merged().b[merged].oid);
-  }
   return oids;
 }
 

@@ -14,16 +14,12 @@
 namespace helium::diff::merge {
 
 // Adds a risk of the kind "missed_rows" to `outcome` if one side has changed a tree and the other side its columns, or
-// if a detached partition may keep a change of rows from reaching them.
+// if a table that has left its tree may keep a change of rows from reaching them.
 void check_table_trees(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
                        Outcome& outcome);
 
 // Returns the OIDs of the base's tables whose rows `changes` count as. That is the table itself, unless it is new or
 // dropped, and the ancestors of a partition or a new child. `source` compares the base with the source.
 std::set<uint32_t> find_written_base_tables(const schema::Comparison& source, const DiffTable& changes);
-
-// Returns the OIDs that the target has for the roots of a table's partition trees in the base and in the source. A root
-// that the target lacks is 0. The source must have the table.
-std::set<uint32_t> find_roots_in_target(const schema::SchemaMerge& merge, const DiffTable& changes);
 
 }  // namespace helium::diff::merge
