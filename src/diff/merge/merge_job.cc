@@ -395,6 +395,7 @@ Status MergeAttempt::stage_tables() {
     const std::optional<schema::TargetRelation> names = target_names(*changes.b, changes.columns);
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
+  check_trees_of_migration(input_, migrated_.removed_children, outcome_);
   migrated_.tables_with_inserts.merge(find_tables_with_migrated_keys(input_, schema_->target()));
   check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
   return {};

@@ -13,6 +13,10 @@ namespace helium::diff::merge {
 Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome) {
   HELIUM_ASSIGN(const schema::RawCatalog schema_before, schema::read_raw_catalog(session));
   HELIUM_ASSIGN(const CountsByTable counts_before, read_write_counts(session));
+  HELIUM_ASSIGN(
+      const Row links,
+      session.query_one("SELECT array_agg(inhparent), array_agg(inhrelid), array_agg(inhrelid::regclass::text) "
+                        "FROM pg_inherits JOIN pg_class c ON c.oid = inhparent WHERE relkind IN ('r', 'p')"));
   report_progress("migration", "running the migration");
   HELIUM_TRY(run_migration(session, sql));
   HELIUM_ASSIGN(const CountsByTable counts, read_write_counts(session, counts_before));
@@ -33,6 +37,16 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
   for (const auto& [key, fields] : schema_after) {
     if (!schema_before.contains(key) || schema_before.at(key) != fields)
       effects.changed_objects.push_back(key.first + " " + key.second);
+  }
+  if (links.value(0)) {
+    HELIUM_ASSIGN(
+        const std::vector<Row> removed,
+        session.query(
+            "SELECT DISTINCT name FROM unnest($1::oid[], $2::oid[], $3::text[]) link (parent, child, name) "
+            "JOIN pg_class c ON c.oid = parent "
+            "WHERE NOT EXISTS (SELECT FROM pg_inherits WHERE (inhparent, inhrelid) = (parent, child)) ORDER BY 1",
+            {links.text(0), links.text(1), links.text(2)}));
+    for (const Row& child : removed) effects.removed_children.push_back(child.text(0));
   }
   HELIUM_ASSIGN(
       const std::vector<Row> tables,

@@ -15,8 +15,9 @@
 namespace helium::diff::merge {
 
 struct MigrationEffects {
-  std::vector<std::string> changed_objects;  // each with its type, and whether it exists afterwards
-  std::set<uint32_t> tables_with_inserts;    // their OIDs, or those of their roots
+  std::vector<std::string> changed_objects;   // each with its type, and whether it exists afterwards
+  std::set<uint32_t> tables_with_inserts;     // their OIDs, or those of their roots
+  std::vector<std::string> removed_children;  // the partitions and children that a remaining table has lost
 };
 
 // Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.

@@ -198,6 +198,7 @@ MERGES = {
                                                        "changed_key"),
     "a deleted row has left a dropped partition": (PARTITIONS, DELETE + "DROP TABLE p1", NEW_KEY, "changed_key"),
     "a deleted row has left a dropped child": (INHERITANCE, DELETE + "DROP TABLE p1", MOVE.format("p2"), "changed_key"),
+    "a deleted row has left a partition that both drop": (PARTITIONS, DELETE + "DROP TABLE p1", NEW_KEY + "DROP TABLE p1", "missed_rows"),
     "a deleted row has left an attached table": (PARTITIONS, "DELETE FROM s", ATTACH + "UPDATE t SET id = 5 WHERE n = 30", "changed_key"),
     "a deleted row has moved to another child": (INHERITANCE, DELETE, MOVE.format("p2"), "changed_key"),
     "a row that moves to another child is deleted": (INHERITANCE, MOVE.format("p2"), DELETE, "changed_key"),
@@ -231,8 +232,33 @@ def test_a_merge_in_which(fork, name):
 
 
 @one_version
-def test_a_resolution_does_not_duplicate_a_row_that_has_moved_to_another_child(fork):
-    fork(INHERITANCE).change(UPDATE, MOVE.format("p2")).blocked("changed_key", default_choice="source")
+@pytest.mark.parametrize("source, target, choice", [(UPDATE, MOVE.format("p2"), "source"), (MOVE.format("p2"), UPDATE, "target")],
+                         ids=["in the target", "in the source"])
+def test_a_resolution_does_not_duplicate_a_row_that_has_moved_to_another_child(fork, source, target, choice):
+    fork(INHERITANCE).change(source, target).blocked("changed_key", default_choice=choice)
+
+
+@one_version
+def test_the_children_of_a_member_of_an_extension_are_related(fork):
+    f = fork(INHERITANCE)
+    for database in (f.target, f.source):
+        with psycopg.connect(f"{database.dsn} user={database.server.user}", autocommit=True) as superuser:
+            superuser.execute("ALTER EXTENSION plpgsql ADD TABLE t")
+    f.change(DELETE, MOVE.format("p2")).blocked("changed_key")
+
+
+@one_version
+def test_a_merge_of_one_partition_does_not_miss_its_copy(fork):
+    fork(PARTITIONS).change(UPDATE, RELOAD, tables=["p1"]).blocked("missed_rows")
+
+
+@one_version
+@pytest.mark.parametrize("base, migration, target", [(PARTITIONS, DETACH, NEW_KEY), (PARTITIONS, "DROP TABLE p1", NEW_KEY),
+                                                     (INHERITANCE, RELEASE, MOVE.format("p2"))], ids=["detach", "drop", "release"])
+def test_a_migration_with_rows_does_not_hide_that_a_deleted_row_has_moved(fork, base, migration, target):
+    f = fork(base).change(DELETE + migration, target)
+    f.blocked("changed_key", **f.migration(migration, with_rows=True))
+    f.merge(**f.migration(migration))
 
 
 @one_version
@@ -254,6 +280,12 @@ def test_a_merge_of_the_schema_keeps_the_rows_of_a_partition_that_is(fork, state
 def test_an_undo_of_a_split_does_not_restore_a_row_that_was_deleted_later(fork):
     inverse = "ALTER TABLE t DETACH PARTITION q; INSERT INTO t SELECT * FROM q; DROP TABLE q"
     fork(PARTITIONS + SPLIT_NEW).change(inverse, "DELETE FROM t WHERE id = 35").blocked("missed_rows", undo=True)
+
+
+@one_version
+def test_an_undo_of_a_new_partition_does_not_miss_rows_that_were_copied_later(fork):
+    copy = "ALTER TABLE t DETACH PARTITION p3; INSERT INTO t SELECT * FROM p3; DROP TABLE p3"
+    fork(PARTITIONS + CREATE + NEW_ROW).change("DROP TABLE p3", copy).blocked("missed_rows", undo=True)
 
 
 @one_script_version

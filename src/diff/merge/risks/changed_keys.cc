@@ -27,7 +27,7 @@ void add_changed_key(const MergeInput& input, const std::string& table, std::str
 void add_moved_row(const MergeInput& input, const TableLayout& table, const char* side, Outcome& outcome) {
   add_changed_key(
       input, table.display_name(),
-      fmt::format("the {} may have given a row of table {} another key, and the other side has changed that "
+      fmt::format("the {} may have given a row of table {} another key or table, and the other side has changed that "
                   "row, so the merge could duplicate it or lose the change",
                   side, table.display_name()),
       outcome);
@@ -270,21 +270,22 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
                           const std::list<StagedTable>& tables, Outcome& outcome) {
   const ForeignKeysByTable foreign_keys = merge.has_changes() ? group_foreign_keys(merge) : ForeignKeysByTable();
   const RelatedTables related(merge);
-  std::set<std::optional<size_t>> groups_with_inserts;
+  std::map<size_t, int> tables_with_inserts;  // by group
   for (const StagedTable& table : tables)
-    if (table.outcome().writes.inserted > 0) groups_with_inserts.insert(related.group_of(table.changes().b->oid));
+    if (table.outcome().writes.inserted > 0) ++tables_with_inserts[related.group_of(table.changes().b->oid)];
   for (const StagedTable& table : tables) {
     const TableLayout& layout = table.layout();
     const WriteCounts& writes = table.outcome().writes;
     if (!layout.has_key) continue;
     const uint32_t oid = table.changes().b->oid;
     const bool has_rows_elsewhere = related.has_rows_elsewhere(oid);
-    if (writes.deleted > 0) {
-      const bool has_inserts = groups_with_inserts.contains(related.group_of(oid));
-      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, has_inserts, has_rows_elsewhere, outcome));
-    }
-    if (writes.deleted > 0 && writes.inserted > 0) {
-      HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_change_of_moved_row()));
+    const int inserting = tables_with_inserts[related.group_of(oid)];
+    if (writes.deleted > 0)
+      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, inserting > 0, has_rows_elsewhere, outcome));
+    if (writes.deleted > 0 && inserting > 0) {
+      const bool has_inserts_elsewhere = inserting > (writes.inserted > 0 ? 1 : 0);
+      HELIUM_ASSIGN(const std::vector<Row> moved,
+                    session.query(table.sql().find_change_of_moved_row(has_inserts_elsewhere)));
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
     if (writes.updated > 0)
@@ -300,6 +301,17 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
                    outcome);
   }
   return {};
+}
+
+void check_trees_of_migration(const MergeInput& input, const std::vector<std::string>& removed_children,
+                              Outcome& outcome) {
+  if (removed_children.empty() || !input.merges_rows || input.is_target_base) return;
+  add_changed_key(
+      input, removed_children[0],
+      fmt::format("the migration detaches or drops {}, so the merge cannot tell whether a row has moved between "
+                  "there and the parent's other tables, and could keep a deleted row",
+                  list_briefly(removed_children)),
+      outcome);
 }
 
 void check_keys_of_migration(const MergeInput& input, const schema::Catalog& target,

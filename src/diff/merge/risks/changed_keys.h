@@ -5,6 +5,8 @@
 
 #include <list>
 #include <set>
+#include <string>
+#include <vector>
 
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
@@ -19,6 +21,11 @@ namespace helium::diff::merge {
 // Errors: those of the session and of the diff file.
 Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome);
+
+// The rows are compared after the migration, when a table that it has removed from its parent is no longer related to
+// the others. `removed_children` are those of MigrationEffects. It is pure.
+void check_trees_of_migration(const MergeInput& input, const std::vector<std::string>& removed_children,
+                              Outcome& outcome);
 
 // A migration's new rows can get other serial keys in the target than they had in the source. This checks that the
 // source's other rows neither change nor refer to such rows. `tables_with_inserts` are OIDs in `target`. It is pure.

@@ -22,13 +22,19 @@ bool is_below(const Catalog& catalog, ObjectId table, ObjectId top) {
 RelatedTables::RelatedTables(const schema::SchemaMerge& merge) : merge_(merge) {
   const Catalog &base = merge.source().a, &source = merge.source().b, &target = merge.target().b;
   // The elements of the sets are the objects of the base, followed by those of the source and those of the target.
+  // The last element stands for all members of extensions.
   const size_t source_offset = base.size(), target_offset = source_offset + source.size();
-  boost::disjoint_sets_with_storage<> sets(target_offset + target.size());
+  const size_t extensions = target_offset + target.size();
+  boost::disjoint_sets_with_storage<> sets(extensions + 1);
   for (const auto& [catalog, offset] :
        {std::pair{&base, size_t{0}}, {&source, source_offset}, {&target, target_offset}}) {
     for (ObjectId id = 0; id < catalog->size(); ++id) {
-      if ((*catalog)[id].kind != Kind::kTable) continue;
-      for (const ObjectId ancestor : catalog->ancestors_of(id)) sets.union_set(offset + id, offset + ancestor);
+      const schema::Object& table = (*catalog)[id];
+      if (table.kind != Kind::kTable) continue;
+      const std::vector<ObjectId> ancestors = catalog->ancestors_of(id);
+      for (const ObjectId ancestor : ancestors) sets.union_set(offset + id, offset + ancestor);
+      if (ancestors.empty() && (table.has("inherits") || table.has("partition bound")))
+        sets.union_set(offset + id, extensions);
     }
   }
   for (ObjectId id = 0; id < base.size(); ++id) {
@@ -42,6 +48,7 @@ RelatedTables::RelatedTables(const schema::SchemaMerge& merge) : merge_(merge) {
     const ObjectId in_target = merged == kNone ? kNone : merge.merged().matching.to_a[merged];
     if (in_target != kNone) sets.union_set(source_offset + id, target_offset + in_target);
   }
+  group_of_extensions_ = sets.find_set(extensions);
   for (ObjectId id = 0; id < base.size(); ++id)
     if (base[id].kind == Kind::kTable) base_groups_[id] = sets.find_set(size_t{id});
   for (ObjectId id = 0; id < source.size(); ++id)
@@ -53,17 +60,18 @@ RelatedTables::RelatedTables(const schema::SchemaMerge& merge) : merge_(merge) {
   }
 }
 
-std::optional<size_t> RelatedTables::group_of(uint32_t oid) const {
-  return source_tables_.contains(oid) ? std::optional(source_tables_.at(oid).group) : std::nullopt;
+size_t RelatedTables::group_of(uint32_t oid) const {
+  return source_tables_.contains(oid) ? source_tables_.at(oid).group : group_of_extensions_;
 }
 
 bool RelatedTables::has_rows_elsewhere(uint32_t oid) const {
-  const std::optional<size_t> group = group_of(oid);
-  if (!group || !target_tables_.contains(*group)) return false;
+  const size_t group = group_of(oid);
+  if (!target_tables_.contains(group)) return false;
+  if (group == group_of_extensions_) return true;
   const ObjectId own = merge_.merged_object(source_tables_.at(oid).id);
   if (own == kNone) return false;
   // The query runs between the two scripts, so a partition must belong to the table both before and after them.
-  return std::ranges::any_of(target_tables_.at(*group), [&](ObjectId other) {
+  return std::ranges::any_of(target_tables_.at(group), [&](ObjectId other) {
     const schema::Comparison& both = merge_.merged();
     return !is_below(both.a, other, both.matching.to_a[own]) || !is_below(both.b, both.matching.to_b[other], own);
   });

@@ -7,6 +7,8 @@
 #include <string>
 #include <vector>
 
+#include "diff/merge/risks/related_tables.h"
+
 namespace helium::diff::merge {
 namespace {
 
@@ -135,10 +137,11 @@ bool has_lost_ancestor(const Comparison& target, ObjectId table) {
 }
 
 // The merge writes a changed row to its partitioned table. It writes directly to an inheritance child, and to a
-// partition to which the source has given other parents or bounds. If the target has taken such a table out of its
-// tree, the tree may have copies of its rows, and the change would reach only one of the two.
-void find_rows_elsewhere(const Summary& summary, const Side& source, const Side& target,
-                         std::vector<std::string>& texts) {
+// partition that is selected without its root or to which the source has given other parents or bounds. If the target
+// has taken such a table out of its tree, the tree may have copies of its rows, and the change would reach only one of
+// the two.
+void find_rows_elsewhere(const Summary& summary, const schema::Selection& selection, const Side& source,
+                         const Side& target, std::vector<std::string>& texts) {
   const auto& [base, now, matching] = target.from_base;
   std::map<uint32_t, const DiffTable*> changes_by_oid;
   for (const DiffTable& changes : summary.tables)
@@ -146,8 +149,7 @@ void find_rows_elsewhere(const Summary& summary, const Side& source, const Side&
   const auto changes_of = [&](ObjectId table) {
     return changes_by_oid.contains(base[table].oid) ? changes_by_oid.at(base[table].oid) : nullptr;
   };
-  const std::set<uint32_t> separate =
-      schema::find_separate_partitions(source.from_base, schema::select_tables(source.from_base, {})).a;
+  const std::set<uint32_t> separate = schema::find_separate_partitions(source.from_base, selection).a;
   for (ObjectId id = 0; id < base.size(); ++id) {
     if (base[id].kind != Kind::kTable || matching.to_b[id] == kNone) continue;
     const ObjectId root = base.root_of(id);
@@ -164,11 +166,32 @@ void find_rows_elsewhere(const Summary& summary, const Side& source, const Side&
   }
 }
 
+// The target may have copied the rows to another table before it dropped this one.
+void find_tables_dropped_by_both(const Summary& summary, const schema::SchemaMerge& merge, const Side& source,
+                                 const Side& target, std::vector<std::string>& texts) {
+  std::set<uint32_t> dropped;
+  for (const DiffTable& changes : summary.tables)
+    if (!changes.b && changes.deleted > 0) dropped.insert(changes.a->oid);
+  if (dropped.empty()) return;
+  const RelatedTables related(merge);
+  const auto& [base, now, matching] = target.from_base;
+  for (ObjectId id = 0; id < base.size(); ++id) {
+    if (base[id].kind == Kind::kTable && dropped.contains(base[id].oid) && matching.to_b[id] == kNone &&
+        related.has_remaining_table(id))
+      texts.push_back(
+          fmt::format("both {} and {} dropped {} with its rows", source.name, target.name, base.describe(id)));
+  }
+}
+
 }  // namespace
 
 void check_table_trees(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
                        Outcome& outcome) {
-  if (schema::find_placed_tables(merge.source()).empty() && schema::find_placed_tables(merge.target()).empty()) return;
+  const bool has_dropped_table =
+      std::ranges::any_of(summary.tables, [](const DiffTable& changes) { return !changes.b; });
+  if (!has_dropped_table && schema::find_placed_tables(merge.source()).empty() &&
+      schema::find_placed_tables(merge.target()).empty())
+    return;
   const Comparison source_to_merged = compare_source_with_merged(merge);
   const Side source{input.is_undo ? "the undo" : "the source", merge.source(), source_to_merged};
   const Side target{input.is_undo ? "a later migration" : "the target", merge.target(), merge.merged()};
@@ -185,7 +208,10 @@ void check_table_trees(const MergeInput& input, const Summary& summary, const sc
   TreeCheck(target, source).run(true, of_columns);
   report(of_columns, "that change may not reach all tables of the tree",
          "Pass the branch's SQL with --migration FILE, so that it runs on the target's own tables.");
-  if (input.merges_rows) find_rows_elsewhere(summary, source, target, of_rows);
+  if (input.merges_rows) {
+    find_rows_elsewhere(summary, merge.selection(), source, target, of_rows);
+    find_tables_dropped_by_both(summary, merge, source, target, of_rows);
+  }
   report(of_rows, "the target may keep those rows in another table",
          "Make those changes of rows in the target yourself.");
 }

@@ -163,15 +163,15 @@ std::string RowSql::find_row_with_other_key(const std::string& condition) const 
                      condition);
 }
 
-std::string RowSql::find_change_of_moved_row() const {
+std::string RowSql::find_change_of_moved_row(bool has_inserts_elsewhere) const {
   std::vector<std::string> differences;
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     if (table_.columns[i].role == ColumnRole::kValue && table_.columns[i].converted_from.empty())
       differences.push_back(fmt::format("s.old_{} IS DISTINCT FROM {}", i, target_text(table_.columns[i])));
   }
   return fmt::format("SELECT FROM {0} s JOIN {1} t ON {2} WHERE s.op = 'd' AND ({3}) AND "
-                     "s.old_hash IN (SELECT new_hash FROM {0} WHERE op = 'i') LIMIT 1",
-                     stage_, target(), keys_match(), join_or(differences, " OR ", "false"));
+                     "({4} OR s.old_hash IN (SELECT new_hash FROM {0} WHERE op = 'i')) LIMIT 1",
+                     stage_, target(), keys_match(), join_or(differences, " OR ", "false"), has_inserts_elsewhere);
 }
 
 std::string RowSql::select_updates_of_missing_rows() const {

@@ -62,8 +62,9 @@ class RowSql {
   // Returns a row if the target has the values of such a row under another key. It considers
   // only the rows t that meet the condition.
   std::string find_row_with_other_key(const std::string& condition) const;
-  // Returns a row if the target has changed a row whose values the source has moved to another key.
-  std::string find_change_of_moved_row() const;
+  // Returns a row if the target has changed a row whose values the source has moved to another key. If the source has
+  // inserted rows into a related table, any row that it has deleted counts as moved.
+  std::string find_change_of_moved_row(bool has_inserts_elsewhere) const;
   // Selects the id of each update whose row the target lacks.
   std::string select_updates_of_missing_rows() const;
   // Selects 0 and all columns of the target's rows. `condition` limits them as above.
