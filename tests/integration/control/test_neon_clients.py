@@ -12,9 +12,6 @@ from harness.control_plane import Branch, node_modules
 
 @pytest.fixture
 def node(api, temp_dir):
-    if int(subprocess.run(["node", "-v"], capture_output=True, text=True).stdout[1:].split(".")[0]) < 20:
-        pytest.skip("Neon's clients need Node.js 20")
-
     # Resolve *.localhost to 127.0.0.1, as systemd-resolved and macOS do. glibc alone does not.
     (temp_dir / "resolver.js").write_text("""for (const dns of [require("dns"), require("dns/promises")]) {
         const lookup = dns.lookup;
@@ -32,7 +29,7 @@ def node(api, temp_dir):
 
 
 def client(node, name):
-    program = node_modules() / {"neon": "neon/dist/cli.js", "neonctl": "neonctl/cli.js"}[name]
+    program = node_modules() / {"neon": "neon/dist/cli.js", "neonctl": "neonctl/bin/cli.js"}[name]
     return lambda words: node(program, *words.split(), "--no-analytics", "--output", "json")
 
 
@@ -175,7 +172,7 @@ def test_each_command_of_both_clients(node, name):
 
 @pytest.mark.long
 @pytest.mark.own_cluster
-def test_the_commands_of_neon_6(node, main, temp_dir):
+def test_the_commands_for_linking_snapshots_and_logs(node, main, temp_dir):
     neon, dev = client(node, "neon"), main.child(name="six")
     neon(f"link --project-id {main.project_id} --branch main")
     neon("checkout six")

@@ -43,7 +43,7 @@ def validator(method, template, status):
 
 def validate_response(method, path, status, body):
     template = openapi.route_of(method, path, openapi_spec)
-    is_newer_than_spec = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
+    is_newer_than_spec = "/logs/" in path  # newer than the description; Neon's CLI validates these responses itself
     is_own_route = path.endswith("/upgrade") or "/merge_" in path or re.match("/projects/[^/]+/(diffs|row_histories)", path)
     is_own_route = is_own_route or "/branch_copies" in path or path.endswith(("/masking_columns", "/refresh", "/split"))
     assert template or status >= 400 or is_newer_than_spec or is_own_route or openapi.is_for_console(method, path), \
