@@ -144,6 +144,10 @@ def install_clients():
 def run_steps(steps, cluster, work_dir, variables, timeout=300):
     """Runs the steps in one shell, in the cluster's directory. Fails at the first step that differs from the page."""
     write_helium_wrapper(work_dir / "helium", cluster)
+    # /usr/bin comes early in the PATH for Debian's Python, but it may also contain an older Node.js than the default one.
+    for program in ("node", "npx"):
+        (work_dir / program).unlink(missing_ok=True)
+        (work_dir / program).symlink_to(shutil.which(program))
     script = PRELUDE + "shell_setup() {\n" + "".join(step.script for step in parse(SHELL_SETUP.read_text())) + "}\n"
     for number, step in enumerate(steps):
         script += f"{{\n{step.script}}} >{work_dir}/{number}.out 2>{work_dir}/{number}.err\n"

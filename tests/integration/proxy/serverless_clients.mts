@@ -1,11 +1,9 @@
 // Runs one client of test_serverless_driver.py, named by the first argument. Each inserts a product in a transaction,
-// and prints what a query then returns. The driver keeps its defaults, except that Node.js 20 needs a WebSocket class.
+// and prints what a query then returns. The driver keeps its defaults.
 
 import assert from "node:assert/strict";
-import { Client, neon, neonConfig, Pool } from "@neondatabase/serverless";
-import ws from "ws";
+import { Client, neon, Pool } from "@neondatabase/serverless";
 
-neonConfig.webSocketConstructor = ws;
 const name = process.argv[2];
 const connectionString = process.env.DATABASE_URL!;
 
@@ -15,7 +13,7 @@ async function drizzleTable() {
 }
 
 async function prismaWith(adapter: any) {
-  const { PrismaClient } = await import("./generated/client");
+  const { PrismaClient } = await import("./generated/client.mts");
   return new PrismaClient({ adapter });
 }
 

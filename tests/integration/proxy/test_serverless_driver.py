@@ -16,10 +16,14 @@ from test_proxy import OWNER, ca, starts, wait_for_idle_suspend
 
 pytestmark = [pytest.mark.own_cluster, pytest.mark.long]
 
+# Only Prisma 7 has an adapter for the driver. Node.js runs its generated TypeScript if the imports name the files in full.
 PRISMA_SCHEMA = """
 generator client {
-  provider = "prisma-client"
-  output   = "generated"
+  provider               = "prisma-client"
+  output                 = "generated"
+  moduleFormat           = "esm"
+  generatedFileExtension = "mts"
+  importFileExtension    = "mts"
 }
 datasource db {
   provider = "postgresql"
@@ -41,7 +45,7 @@ def application(tmp_path_factory):
     (directory / "node_modules").symlink_to(modules)
     shutil.copy(pathlib.Path(__file__).with_name("serverless_clients.mts"), directory)
     (directory / "schema.prisma").write_text(PRISMA_SCHEMA)
-    subprocess.run(["node_modules/.bin/prisma", "generate"], cwd=directory, check=True,  # without downloading an engine
+    subprocess.run(["node_modules/.bin/prisma7", "generate"], cwd=directory, check=True,  # without downloading an engine
                    env=os.environ | {"PRISMA_SCHEMA_ENGINE_BINARY": "/bin/false", "CHECKPOINT_DISABLE": "1"})
     return directory
 
@@ -63,7 +67,7 @@ def test_a_client_wakes_a_suspended_endpoint(api, main, application, client, hos
            "localhost": f"postgresql://{OWNER}:{main.password}@localhost/neondb?options=endpoint%3D{main.endpoint_id}"}[host]
     wait_for_idle_suspend(main)
     before, name = starts(main), f"{client}_{transport}"
-    with start(main, application, "node_modules/.bin/tsx", "serverless_clients.mts", name, DATABASE_URL=uri) as process:
+    with start(main, application, "node", "serverless_clients.mts", name, DATABASE_URL=uri) as process:
         assert json.loads(process.communicate(timeout=300)[0]) == [name]
     assert starts(main) == before + 1
 
