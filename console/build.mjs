@@ -8,14 +8,13 @@
 import fs from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 
 if (process.argv.length !== 4) {
   console.error('usage: node console/build.mjs NODE_MODULES OUT_DIR');
   process.exit(2);
 }
 const [nodeModules, outDir] = process.argv.slice(2).map((argument) => path.resolve(argument));
-const root = path.dirname(fileURLToPath(import.meta.url));
+const root = import.meta.dirname;
 const esbuild = createRequire(path.join(nodeModules, 'index.js'))('esbuild');
 
 fs.rmSync(path.join(outDir, 'assets'), { recursive: true, force: true });

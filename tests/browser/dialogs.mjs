@@ -9,6 +9,17 @@ import { withProvider } from './identity_provider.mjs';
 
 const [providerModules, driverModules] = process.argv.slice(2);
 const HOSTILE = `a/b?c#d %41'"<i onerror=1>`;
+const PRISMA_CONTRACT = `// use prisma-8
+capabilities {
+  +postgres15
+  +postgresDriver
+}
+model t {
+  x Int @id
+}`;
+const PRISMA_CONFIG = `import { defineConfig } from '@prisma/orm-postgres/config';
+import { definePrismaConfig } from 'prisma/config';
+export default definePrismaConfig({ orm: defineConfig({ contract: './prisma/contract.prisma' }) });`;
 
 const created = await api('POST', 'projects', { project: { name: 'dialogs', branch: { database_name: 'app' } } });
 const project = `projects/${created.project.id}`;
@@ -93,12 +104,17 @@ await runSteps(browser, {
 
   async 'the snippets for Node.js work'() {
     fs.symlinkSync(driverModules, `${scratch}/node_modules`);
+    fs.mkdirSync(`${scratch}/prisma`);
+    fs.writeFileSync(`${scratch}/prisma/contract.prisma`, PRISMA_CONTRACT);
+    fs.writeFileSync(`${scratch}/prisma.config.ts`, PRISMA_CONFIG);
+    await run('sh', '-c', `cd ${scratch} && DO_NOT_TRACK=1 node_modules/.bin/prisma contract emit`);
     await admin.click('Connect');
     await admin.click('Show the password');
     await admin.see(new URL(uri).password);
     for (const [client, query] of [
       ['Node.js', "(await pool.query('TABLE t')).rows"],
       ['Serverless', "await sql.query('TABLE t')"],
+      ['Prisma', 'await db.orm.public.t.all()'],
     ]) {
       await admin.click(client);
       const [environment, code] = await page.getByRole('dialog').locator('pre').allInnerTexts();

@@ -2,14 +2,13 @@ import { spawn } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
 import readline from 'node:readline';
-import { fileURLToPath } from 'node:url';
 
 /** Runs oidc-provider for the console at `origin`, until `action` has finished. That gets the issuer. */
 export async function withProvider(modules, origin, accounts, action) {
-  const scratch = fs.mkdtempSync(`${os.tmpdir()}/helium-provider-`);
-  fs.writeFileSync(`${scratch}/accounts`, JSON.stringify(accounts));
-  const script = fileURLToPath(new URL('../identity_provider/provider.mjs', import.meta.url));
-  const provider = spawn('node', [script, modules, `${origin}/sign-in/sso`, `${scratch}/accounts`], {
+  using scratch = fs.mkdtempDisposableSync(`${os.tmpdir()}/helium-provider-`);
+  fs.writeFileSync(`${scratch.path}/accounts`, JSON.stringify(accounts));
+  const script = `${import.meta.dirname}/../identity_provider/provider.mjs`;
+  const provider = spawn('node', [script, modules, `${origin}/sign-in/sso`, `${scratch.path}/accounts`], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   try {
@@ -20,6 +19,5 @@ export async function withProvider(modules, origin, accounts, action) {
     await action(issuer);
   } finally {
     provider.kill();
-    fs.rmSync(scratch, { recursive: true });
   }
 }

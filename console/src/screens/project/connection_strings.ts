@@ -66,8 +66,10 @@ export function snippetsFor(client: Client, { address, database, role, password,
     case 'Prisma':
       return [
         nodeEnvironment,
-        'import { PrismaPg } from "@prisma/adapter-pg";\n\n' +
-          'const adapter = new PrismaPg({ connectionString: process.env.DATABASE_URL });',
+        'import postgres from "@prisma/orm-postgres/runtime";\n' +
+          'import { contractFromJson } from "@prisma/orm-postgres/static";\n' +
+          'import json from "./prisma/contract.json" with { type: "json" };\n\n' +
+          'const db = postgres({ contract: contractFromJson(json), url: process.env.DATABASE_URL });',
       ];
     case 'Python':
       return [`import psycopg\n\nconnection = psycopg.connect("${uri('require')}")`];
