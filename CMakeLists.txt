@@ -1,11 +1,4 @@
-cmake_minimum_required(VERSION 3.24)
-# clang builds Helium in about half the time of g++. Set CXX to use another compiler.
-if(NOT DEFINED ENV{CXX} AND NOT CMAKE_TOOLCHAIN_FILE)
-  find_program(HELIUM_CLANG clang++-19)
-  if(HELIUM_CLANG)
-    set(ENV{CXX} ${HELIUM_CLANG})
-  endif()
-endif()
+cmake_minimum_required(VERSION 4.4)
 project(helium LANGUAGES CXX)
 # project() does not accept the version of a release candidate.
 file(STRINGS VERSION HELIUM_VERSION)
@@ -27,12 +20,12 @@ option(HELIUM_FUZZ "build the libFuzzer targets (clang only)" OFF)
 option(HELIUM_UNIT_ONLY "build libraries and unit tests, and daemons only on request (sanitizer builds)" OFF)
 # Warnings are errors only with the compilers that ./check uses, so that a newer compiler cannot break a user's build.
 set(is_tested_compiler OFF)
-if("${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 12|Clang 19)\\.")
+if("${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 16|Clang 22)\\.")
   set(is_tested_compiler ON)
 endif()
 option(HELIUM_WERROR "treat warnings as errors" ${is_tested_compiler})
 option(HELIUM_UNITY "compile several sources of a component as one: less time for all, more for a change of one" OFF)
-option(HELIUM_PRECOMPILE "precompile common headers and templates, once for all components (clang only)" OFF)
+option(HELIUM_PRECOMPILE "precompile common headers and templates, once for all components" OFF)
 option(HELIUM_OPTIMIZE_ALL "also optimize the components that handle no queries, commits or pages" ON)
 
 # Helium needs the processor's CRC-32C instructions. On arm64, char is made signed as on x86-64, so that both
@@ -44,6 +37,7 @@ elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL aarch64)
 else()
   message(FATAL_ERROR "Helium supports x86-64 and arm64, but this processor is ${CMAKE_SYSTEM_PROCESSOR}.")
 endif()
+include(cmake/compiler.cmake)
 include(cmake/hardening.cmake)
 include(cmake/compile_time.cmake)
 
@@ -60,11 +54,11 @@ endif()
 add_library(project_options INTERFACE)
 target_compile_options(project_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers)
 if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
-  # std::stable_sort of libstdc++ 12 calls a deprecated function, which only clang reports.
-  target_compile_options(project_options INTERFACE -Wthread-safety -Wno-deprecated-declarations)
+  target_compile_options(project_options INTERFACE -Wthread-safety)
 else()
-  # g++ 12 reports these wrongly: the first for std::variant and std::string, and the second for Asio's coroutines.
-  target_compile_options(project_options INTERFACE -Wno-maybe-uninitialized -Wno-mismatched-new-delete)
+  # g++ reports these wrongly: the first for std::variant and std::string, the second for Asio's coroutines, and the third
+  # for a function that takes a temporary string and returns a reference to something else.
+  target_compile_options(project_options INTERFACE -Wno-maybe-uninitialized -Wno-mismatched-new-delete -Wno-dangling-reference)
   # Without this option, g++ inlines no function with a public name under -fPIC.
   target_compile_options(project_options INTERFACE -fno-semantic-interposition)
 endif()

@@ -55,8 +55,11 @@ endif()
 # and a third on code that spends its time in system calls.
 if(NOT HELIUM_OPTIMIZE_ALL)
   set(HELIUM_UNOPTIMIZED -O0)
-  if(CMAKE_CXX_COMPILER_ID STREQUAL Clang AND (HELIUM_UNIT_ONLY OR NOT CMAKE_BUILD_TYPE STREQUAL Debug))
-    set(HELIUM_LESS_INLINING -O1 -mllvm=-inline-threshold=30 -mllvm=-inlinehint-threshold=60)
+  if(HELIUM_UNIT_ONLY OR NOT CMAKE_BUILD_TYPE STREQUAL Debug)
+    set(HELIUM_LESS_INLINING -O1)
+    if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
+      list(APPEND HELIUM_LESS_INLINING -mllvm=-inline-threshold=30 -mllvm=-inlinehint-threshold=60)
+    endif()
   endif()
 endif()
 

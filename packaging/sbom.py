@@ -86,20 +86,34 @@ class DebianSystem:
         return Component(f"deb/{self.vendor}", name, version, inclusion, qualifiers, sorted(licenses), files)
 
 
+def gcc_directories():
+    """Returns the directories of GCC's own headers and libraries. The first one is in the directory lib/gcc of its prefix."""
+    search = subprocess.run(["g++", "-E", "-v", "-xc++", "/dev/null"], capture_output=True, text=True, check=True).stderr
+    own = [os.path.dirname(output_of("g++", "-print-libgcc-file-name")), *re.findall(r"(?m)^ (/\S*/c\+\+\S*)$", search)]
+    return tuple(f"{os.path.realpath(each)}/" for each in own)
+
+
+def gcc_runtime():
+    """Describes libstdc++ and libgcc, which every package contains. They need not come from Debian."""
+    prefix = pathlib.Path(gcc_directories()[0].partition("/lib/gcc/")[0])
+    exception = next(prefix.glob("share/licenses/*/RUNTIME.LIBRARY.EXCEPTION"), pathlib.Path("/usr/share/doc/libstdc++6/copyright"))
+    return Component("generic", "gcc", output_of("g++", "-dumpfullversion").strip(), BUNDLED, licenses=["GPL-3.0-or-later WITH GCC-exception-3.1"],
+                     license_files=[pathlib.Path("/usr/share/common-licenses/GPL-3"), exception])
+
+
 def compiled_in_libraries(system, build_dir):
-    """Returns the packages of the headers that the compiler has read for the installed programs, and of static libraries."""
-    targets = ["helium_vfs", *(f"installed/{path.name}" for path in (build_dir / "installed").iterdir())]
+    """Returns the packages of the headers that the compiler has read for the installed programs, and of static libraries. It omits GCC."""
+    targets = ["helium_vfs", *(f"installed/{path.name}" for path in (build_dir / "installed").iterdir() if path.is_file())]
     inputs = output_of("ninja", "-C", build_dir, "-t", "inputs", *targets).splitlines()
     recorded = output_of("ninja", "-C", build_dir, "-t", "deps", *(each for each in inputs if each.endswith(".o")))
     if "deps not found" in recorded:
         sys.exit(f"error: the build in {build_dir} is incomplete. Build the target 'programs'.")
     files = {*re.findall(r"(?m)^    (.*)", recorded), *(each for each in inputs if each.endswith(".a"))}
-    for header in (each for each in inputs if each.endswith(".pch")):
+    for header in (each for each in inputs if each.endswith(".gch")):
         files.update(re.findall(r" (/\S+)", (build_dir / f"{header}.d").read_text()))
-    files.add(output_of("g++", "-print-libgcc-file-name").strip())  # The compiler links it without being told to.
     source_dir = re.search(r"(?m)^helium_SOURCE_DIR:STATIC=(.*)", (build_dir / "CMakeCache.txt").read_text())[1]
-    own = (f"{os.path.realpath(source_dir)}/", f"{build_dir}/")
-    foreign = [path for path in (os.path.realpath(build_dir / each) for each in files) if not path.startswith(own)]
+    known = (f"{os.path.realpath(source_dir)}/", f"{build_dir}/", *gcc_directories())
+    foreign = [path for path in (os.path.realpath(build_dir / each) for each in files) if not path.startswith(known)]
     return [system.component(name, COMPILED_IN) for name in system.owners(foreign)]
 
 
@@ -165,7 +179,8 @@ def main():
     options = parser.parse_args()
 
     system, build_dir = DebianSystem(), options.build_dir.resolve()
-    components = [*compiled_in_libraries(system, build_dir), *console_packages(build_dir), *map(conda_package, options.conda_package)]
+    components = [gcc_runtime(), *compiled_in_libraries(system, build_dir), *console_packages(build_dir),
+                  *map(conda_package, options.conda_package)]
     if options.image:
         image = DebianSystem(options.image)
         components += [image.component(name, BUNDLED) for name in image.packages if name != "helium"]

@@ -25,7 +25,7 @@ jobs:
       CCACHE_DIR: /var/cache/ccache
     steps:
       - name: Install git
-        run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
+        run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates curl bzip2
       - uses: actions/checkout@v4
       - name: Allow git to read the checkout, which another user owns
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -36,4 +36,5 @@ jobs:
             /var/cache/helium
           key: check-${{ github.sha }}
           restore-keys: check-
+      - uses: mamba-org/setup-micromamba@v2  # It installs GCC, CMake and Node.js.
       - run: ./check

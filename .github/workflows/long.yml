@@ -16,6 +16,7 @@ jobs:
       names: ${{ steps.list.outputs.names }}
     steps:
       - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
       - id: list
         shell: bash
         run: ./check --list-groups | jq --raw-input --null-input --raw-output '"names=\([inputs])"' >>"$GITHUB_OUTPUT"
@@ -46,7 +47,7 @@ jobs:
           path: /var/cache/ccache
           key: long-${{ matrix.name }}-${{ github.sha }}
           restore-keys: long-${{ matrix.name }}-
-      - uses: mamba-org/setup-micromamba@v2  # Some tests take programs from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2  # It installs GCC, CMake, Node.js and the programs of some tests.
       - run: scripts/deps build check clients && scripts/build release programs
       - run: ./check --group ${{ matrix.name }}
         timeout-minutes: 40  # Divide a group that reaches this limit.

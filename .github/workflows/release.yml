@@ -20,7 +20,7 @@ jobs:
       - name: Install git
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates curl bzip2
       - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2  # The packages contain micromamba if it is on the PATH.
+      - uses: mamba-org/setup-micromamba@v2  # It installs GCC, CMake and Node.js, and the packages contain it.
       - name: Check that the tag is the version of the programs
         run: test "$GITHUB_REF_NAME" = "v$(cat VERSION)"
       - name: Open the clusters of all releases

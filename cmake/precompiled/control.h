@@ -1,6 +1,7 @@
 // The precompiled header of control/core and the components above it, in addition to common.h. See precompiled.cmake.
 // It has the headers that most of their units include.
 
+#include "common.h"
 #include "common/auth/credentials.h"
 #include "common/auth/keyring.h"
 #include "common/http/client.h"

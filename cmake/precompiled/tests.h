@@ -2,3 +2,5 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+
+#include "common.h"

@@ -1,8 +1,4 @@
 // Waiting primitives for the proxy's coroutines. Each object belongs to one worker's thread.
-//
-// g++ 12 has two coroutine bugs. It destroys aggregates and lambdas twice if they are temporaries in a co_await
-// expression, and it miscompiles a co_await in a condition. In the proxy, every co_await is therefore a separate
-// statement with named arguments.
 
 #pragma once
 

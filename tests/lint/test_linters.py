@@ -35,7 +35,7 @@ def run_on_changed(command, config, paths, advice=""):
 
 
 def test_cpp_is_formatted():
-    run_on_changed(["clang-format-19", "--dry-run", "--Werror", "--ferror-limit=1"], ".clang-format", cpp_files(), "Run scripts/format.")
+    run_on_changed(["clang-format-22", "--dry-run", "--Werror", "--ferror-limit=1"], ".clang-format", cpp_files(), "Run scripts/format.")
 
 
 def test_shell_scripts_pass_shellcheck():

@@ -133,10 +133,9 @@ def _assemble_programs(preset):
     """Returns a directory with all programs, of which the daemons are sanitized. Programs find each other in it."""
     programs = build_dir(preset) / "programs"
     shutil.rmtree(programs, ignore_errors=True)
-    programs.mkdir()
-    for program in (build_dir("release") / "bin").iterdir():
-        source = build_dir(preset) / "bin" / program.name if program.name in SANITIZED_DAEMONS[preset] else program
-        shutil.copy(source, programs)
+    shutil.copytree(build_dir("release") / "bin", programs)
+    for daemon in SANITIZED_DAEMONS[preset]:
+        shutil.copy(build_dir(preset) / "bin" / daemon, programs)
     return programs
 
 

@@ -233,8 +233,8 @@ TEST_F(CopiedRevmaps, EntriesAreUnknownUntilARecordWritesThem) {
   EXPECT_EQ(unknown_bytes(7), 0u);
   EXPECT_EQ(unknown_bytes(6), 6u);
   EXPECT_EQ(unknown_bytes(8), 6u);
-  EXPECT_EQ(unknown_of(revmap())[pg::kBlockSize - 1], std::byte{0})
-      << "the page type must be known, because the page image contains it";
+  const std::byte last = unknown_of(revmap())[pg::kBlockSize - 1];
+  EXPECT_EQ(last, std::byte{0}) << "the page type must be known, because the page image contains it";
 }
 
 TEST_F(CopiedRevmaps, AnotherPageTypeWithTheSameHoleIsFullyKnown) {

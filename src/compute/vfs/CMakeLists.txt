@@ -25,7 +25,7 @@ target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-i
 target_link_options(helium_vfs PRIVATE -static-libstdc++ -static-libgcc -fno-sanitize=all -Wl,--no-undefined,--build-id
   -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
 target_link_libraries(helium_vfs PRIVATE ${CMAKE_DL_LIBS})
-set_target_properties(helium_vfs PROPERTIES LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
+set_target_properties(helium_vfs PROPERTIES INSTALL_RPATH "" LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
 
 # Test support: a page source that reads a directory, and an agent around it (testing/run_postgres.py).
 add_library(vfs_testing STATIC testing/directory_source.cc)

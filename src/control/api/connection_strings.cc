@@ -37,7 +37,7 @@ std::optional<HostPort> client_address(const state::ProxyConfig& proxy) {
   if (proxy.domain != "localhost" && !proxy.domain.ends_with(".localhost")) return std::nullopt;
   if (proxy.listen.host != "0.0.0.0" && proxy.listen.host != "127.0.0.1")
     return HostPort{proxy.listen.host, proxy.listen.port};
-  // Node.js 18 tries only the first address of "localhost", which may be ::1, so the numeric address is safer. Neon's
+  // Some clients try only the first address of "localhost", which may be ::1, so the numeric address is safer. Neon's
   // serverless driver, for which the HTTPS port exists, would turn that address into "api.0.0.1".
   const bool serves_https = proxy.https_port != 0 || proxy.listen.port == 443;
   return HostPort{serves_https ? "localhost" : "127.0.0.1", proxy.listen.port};

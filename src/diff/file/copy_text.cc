@@ -48,7 +48,7 @@ std::string encode_copy_field(const Value& value) {
       field += c;
     } else {
       field += '\\';
-      field += kEscapeLetters[kEscapedCharacters.find(c)];
+      field += kEscapeLetters.at(kEscapedCharacters.find(c));
     }
   }
   return field;

@@ -7,7 +7,11 @@ add_component(layer ALWAYS_OPTIMIZED DEPS base io pg object_store LIBS PkgConfig
 # The model runs hundreds of schedules, so it is built separately from the tests, which are not optimized.
 add_library(layer_model STATIC EXCLUDE_FROM_ALL testing/schedule.cc testing/scale_runs.cc)
 target_link_libraries(layer_model PUBLIC layer)
-target_compile_options(layer_model PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-O1>)
+if(HELIUM_UNIT_ONLY)
+  target_compile_options(layer_model PRIVATE -O0)
+else()
+  target_compile_options(layer_model PRIVATE -O1)
+endif()
 use_precompiled_header(layer_model)
 target_link_libraries(layer_test PRIVATE layer_model)
 

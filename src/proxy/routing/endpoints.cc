@@ -86,7 +86,7 @@ Task<ClientResult<wire::Route>> Endpoints::confirm_route(const Target& target, C
       Target endpoint;
       endpoint.id = target.is_point_in_time() ? route.roles_from : target.id;
       const Clock::time_point next_attempt = std::min(deadline, Clock::now() + kConfirmInterval);
-      co_await wake(endpoint, next_attempt);
+      (void)co_await wake(endpoint, next_attempt);  // The next round shows whether it has worked.
     }
     co_await sleep_for(kAgentRetryDelay * std::min(round, 5));
   }

@@ -135,6 +135,7 @@ def test_another_users_cluster_is_refused_with_a_clear_error(temp_dir):
         pytest.skip("needs two users")
     (temp_dir / ".helium").mkdir(0o700)
     program = shutil.copy(BIN / "helium", temp_dir)
+    shutil.copytree(BIN / "libraries", temp_dir / "libraries")
     for command in ("status", "doctor"):
         result = subprocess.run([program, command], cwd=temp_dir, user="nobody", capture_output=True, text=True, env={})
         assert result.returncode == 1 and "belongs to another user" in result.stderr

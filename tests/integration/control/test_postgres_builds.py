@@ -145,6 +145,7 @@ def test_a_failed_installation_says_what_to_do(make_cluster, fake_micromamba, do
     without_path = cluster.run("postgres", "install", "14", check=False, env={"PATH": "/nonexistent"})
     assert "https://mamba.readthedocs.io" in without_path.stderr and "postgresql-14" in without_path.stderr
     shutil.copy(BIN / "helium", fake_micromamba)
+    (fake_micromamba / "libraries").symlink_to(BIN / "libraries")
     beside = subprocess.run([fake_micromamba / "helium", "postgres", "install", "14"], cwd=cluster.dir, text=True,
                             env=os.environ | {"PATH": "/nonexistent"}, capture_output=True)
     assert "could not read the list" in beside.stderr

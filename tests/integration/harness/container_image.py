@@ -45,7 +45,11 @@ def _write_layer(path):
     files["usr/local/bin/pod_start"] = ROOT / "packaging/pod_start"
     linked = [*files.values(), *PG_BIN.iterdir(), *(each for each in (PG_BIN.parent / "lib").glob("*.so") if "llvmjit" not in each.name)]
     for library in re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", *linked], capture_output=True, text=True).stdout):
-        files["usr/" + library.lstrip("/").removeprefix("usr/")] = library
+        if library.startswith(f"{BIN.resolve()}/"):
+            files[f"usr/lib/helium/libraries/{pathlib.Path(library).name}"] = library
+        else:  # The image has no ld.so.cache, so a library must be in a default directory.
+            default = library if re.match("(/usr)?/lib", library) else f"/lib/{pathlib.Path(library).name}"
+            files["usr/" + default.lstrip("/").removeprefix("usr/")] = library
     links = {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib64", "usr/bin/helium": "../lib/helium/helium", "usr/bin/psql": str(PG_BIN / "psql")}
     with tarfile.open(path, "w") as layer:
         _add(layer, "tmp", type=tarfile.DIRTYPE, mode=0o1777)

@@ -29,7 +29,7 @@ def install(prefix):
 
 
 def test_every_installed_program_prints_the_version(temp_dir):
-    programs = [path for path in install(temp_dir / "usr").iterdir() if path.suffix != ".so"]
+    programs = [path for path in install(temp_dir / "usr").iterdir() if path.is_file() and path.suffix != ".so"]
     assert {program.name for program in programs} == {
         "compute_ctl", "helium", "helium_control", "helium_diff", "helium_follower", "helium_node", "helium_proxy", "helium_transfer", "layer_dump",
         "pageserver", "safekeeper", "storage_broker", "wal_dump"}
@@ -48,7 +48,7 @@ def installed(tmp_path_factory):
 def test_installed_programs_have_no_failpoints(installed, make_cluster):
     variable = failpoints.VARIABLE.encode()
     assert variable in (BIN / "helium").read_bytes()
-    assert [path.name for path in installed.iterdir() if variable in path.read_bytes()] == []
+    assert [path.name for path in installed.iterdir() if path.is_file() and variable in path.read_bytes()] == []
     cluster = make_cluster(start=False)
     cluster.init()
     environment = os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)} | failpoints.env(cli_dies_at_step=1)
@@ -56,9 +56,16 @@ def test_installed_programs_have_no_failpoints(installed, make_cluster):
         assert subprocess.run([programs / "helium", "config", "set", "endpoints-max", "7"], env=environment).returncode == status
 
 
+def test_installed_programs_load_their_own_standard_library(installed):
+    """That of the system can be older than the compiler."""
+    for program in (path for path in installed.iterdir() if path.is_file() and path.suffix != ".so"):
+        loaded = re.search(r"libstdc\+\+\.so\.6 => (\S+)", subprocess.check_output(["ldd", program], text=True))[1]
+        assert os.path.samefile(loaded, installed / "libraries/libstdc++.so.6"), program.name
+
+
 def test_installed_programs_are_hardened(installed):
     descriptions = {path.name: subprocess.check_output(["readelf", "--wide", "--segments", "--dynamic", "--dyn-syms", path], text=True)
-                    for path in installed.iterdir()}
+                    for path in installed.iterdir() if path.is_file()}
     for name, description in descriptions.items():
         required = ["BIND_NOW", "GNU_RELRO", "__stack_chk_fail"] + ([] if name.endswith(".so") else [r"FLAGS_1.*\bPIE\b"])
         assert [pattern for pattern in required if not re.search(pattern, description)] == [], name

@@ -3,6 +3,7 @@
 import concurrent.futures
 import os
 import platform
+import shutil
 import subprocess
 
 import pytest
@@ -58,12 +59,28 @@ def test_deps_refuses_an_unknown_system():
     assert refused.returncode == 1 and "HELIUM_SYSTEM" in refused.stderr
 
 
+@pytest.mark.parametrize("program, output, needed", [("g++", "15.2.0", "GCC 16"), ("cmake", "cmake version 3.31.6", "CMake 4.4"),
+                                                     ("node", "v24.1.0", "Node.js 26")])
+def test_an_old_tool_is_named_if_it_cannot_be_replaced(program, output, needed, temp_dir):
+    new_enough = {"g++": "echo 17.1.0", "cmake": "echo cmake version 4.10.0", "node": "echo v26.0.0", "npm": "", "id": "echo 1000",
+                  "micromamba": "exit 1"}
+
+    def toolchain(scripts):
+        environment = {"PATH": path_with(temp_dir, scripts), "XDG_CACHE_HOME": str(temp_dir)}
+        return subprocess.run([ROOT / "scripts" / "toolchain"], env=environment, capture_output=True, text=True)
+
+    assert toolchain(new_enough).stdout == path_with(temp_dir, {}) + "\n"
+    failed = toolchain(new_enough | {program: f"echo {output}"})
+    assert failed.returncode == 1 and f"could not install {needed}" in failed.stderr
+
+
 @pytest.mark.long
 def test_quickstart_and_the_quick_check_on_debian_13(make_machine):
     caches = {"/root/.cache/ccache": CACHE / "trixie-ccache", "/var/cache/helium": CACHE / "trixie-helium"}
     for directory in caches.values():
         directory.mkdir(parents=True, exist_ok=True)
     machine = make_machine("trixie", [(ROOT, "/srv/source"), *((host, inside) for inside, host in caches.items())])
+    shutil.copy(shutil.which("micromamba"), machine.root / "usr/local/bin")  # The system's GCC, CMake and Node.js are too old.
     # The downloads come first, because the booted machine has no network.
     machine.run("apt-get -qq install --no-install-recommends git && git config --global safe.directory '*' && "
                 "git clone /srv/source /srv/helium && cd /srv/helium && scripts/deps build check && scripts/build", 2 * HOURS)
@@ -82,7 +99,7 @@ def part_of(source):
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the cross compiler runs on x86-64")
 @pytest.mark.parametrize("part", ["storage", "compute", "control"])
 def test_the_unit_tests_pass_on_arm64(temp_dir, part):
-    """It is also the only test that builds with g++ and without precompiled headers, so it finds a missing #include."""
+    """It is also the only test that builds without precompiled headers, so it finds a missing #include."""
     directories = [path.parent for path in ROOT.glob("src/**/CMakeLists.txt") if part_of(path) == part]
     with one_worker_at_a_time():
         subprocess.run([ROOT / "scripts" / "arm64", "build", "base_test", "tools/all",

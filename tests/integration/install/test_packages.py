@@ -155,13 +155,15 @@ def test_the_sbom_matches_the_files_of_its_package(pattern, unpack, temp_dir):
     assert ({each["name"]: each["hashes"][0]["content"] for each in sbom["metadata"]["component"]["components"]}
             == {name: hashlib.sha256(content).hexdigest() for name, content in files.items()})
     assert json.loads((prefix / "share/doc/helium/sbom.cdx.json").read_text()) == sbom
-    assert all(any((prefix / "share/doc/helium/licenses" / name).iterdir()) for name in ("react", "nlohmann-json3-dev"))
+    assert all(any((prefix / "share/doc/helium/licenses" / name).iterdir()) for name in ("react", "nlohmann-json3-dev", "gcc"))
     assert ("micromamba" in inclusion) == bool(files.pop("lib/helium/micromamba", None))
     # A program contains the name of each library that it loads, even with dlopen().
     named = {found.decode() for name, content in files.items() if "/libraries/" not in name
              for found in re.findall(rb"\0(lib[\w+-]+\.so\.[\d.]+)(?=\0)", content)}
     listed = subprocess.run(["dpkg-query", "--listfiles", *filter(re.compile("lib|zlib").match, inclusion)], capture_output=True, text=True).stdout
-    assert "libcurl.so.4" in named and named <= set(map(os.path.basename, listed.splitlines()))
+    of_gcc = {"libstdc++.so.6", "libgcc_s.so.1"}
+    assert inclusion["gcc"] == "bundled" and all(f"lib/helium/libraries/{name}" in files for name in of_gcc)
+    assert "libcurl.so.4" in named and named - of_gcc <= set(map(os.path.basename, listed.splitlines()))
 
 
 def test_the_deb_on_debian_12(make_machine):

@@ -241,7 +241,6 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
   if (content.size() != content_length) {
     return malformed(fmt::format("page image has {} bytes, expected {}", content.size(), content_length));
   }
-  // This avoids ranges::copy, which libstdc++ 12 implements byte by byte.
   const auto hole_start = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));
   const auto hole = std::copy(content.begin(), hole_start, page.begin());
   std::copy(hole_start, content.end(), std::fill_n(hole, image.hole_length, std::byte{0}));

@@ -158,7 +158,7 @@ class SourceCopy {
       HELIUM_ASSIGN(control::Operation stored, control::load_operation(cluster_, operation_.id));
       stored.progress =
           source_.is_logical()           ? fmt::format("Copied {} of rows{}", format_size(report.copied_bytes),
-                                             report.error.empty() ? "" : ", after an error: " + report.error)
+                                                       report.error.empty() ? "" : ", after an error: " + report.error)
           : !report.start_lsn.is_valid() ? "Waiting for the source's checkpoint"
           : report.copied_bytes >= report.copy_bytes
               ? "Checking the copy and uploading it"

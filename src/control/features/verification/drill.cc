@@ -95,7 +95,7 @@ Status run_drill(state::Cluster& cluster, const TenantId& only_tenant) {
   const clients::RecoveryPoint uploads = clients::fetch_recovery_point(cluster);
   uint64_t checked_branches = 0;
   Status outcome;
-  for (size_t number = 0; backup::DrillTarget & target : targets) {
+  for (size_t number = 0; backup::DrillTarget& target : targets) {
     const std::string project = "project " + clients::project_label(cluster.config, target.tenant);
     print_line("Restoring {} ({} of {}) ...", project, ++number, targets.size());
     DrillRequest request{backup::format_cluster_key(key), target};
