@@ -1,4 +1,7 @@
 cmake_minimum_required(VERSION 4.4)
+if(NOT DEFINED ENV{CXX})  # CMake prefers c++, which can be another compiler than the one that scripts/toolchain has checked.
+  set(ENV{CXX} g++)
+endif()
 project(helium LANGUAGES CXX)
 # project() does not accept the version of a release candidate.
 file(STRINGS VERSION HELIUM_VERSION)

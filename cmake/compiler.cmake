@@ -1,11 +1,11 @@
 # Checks the compiler, and gives the programs its runtime libraries. GCC builds Helium. clang builds only the tests that
 # need its sanitizers, its fuzzer or its analyses, and uses GCC's standard library.
+set(advice "Unset CXX, delete CMakeCache.txt and CMakeFiles in ${CMAKE_BINARY_DIR}, and run scripts/build, which finds or installs it.")
 if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   set(gcc ${CMAKE_CXX_COMPILER})
   # A cross compiler may be one release older, because it is published later.
   if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15 OR (CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING))
-    message(FATAL_ERROR "Helium needs GCC 16 or later, but ${gcc} is version ${CMAKE_CXX_COMPILER_VERSION}. Run scripts/toolchain to "
-                        "install it, or set CXX. Then delete ${CMAKE_BINARY_DIR}, and build again.")
+    message(FATAL_ERROR "Helium needs GCC 16 or later, but ${gcc} is version ${CMAKE_CXX_COMPILER_VERSION}. ${advice}")
   endif()
 elseif(CMAKE_CXX_COMPILER_ID STREQUAL Clang AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 22)
   set(gcc g++)
@@ -13,8 +13,7 @@ elseif(CMAKE_CXX_COMPILER_ID STREQUAL Clang AND CMAKE_CXX_COMPILER_VERSION VERSI
   cmake_path(GET libgcc PARENT_PATH gcc_dir)
   string(APPEND CMAKE_CXX_FLAGS " --gcc-install-dir=${gcc_dir}")
 else()
-  message(FATAL_ERROR "Helium needs GCC 16 or later, but the compiler is ${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}. "
-                      "Delete ${CMAKE_BINARY_DIR}, unset CXX, and build again.")
+  message(FATAL_ERROR "Helium needs GCC 16 or later, but the compiler is ${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}. ${advice}")
 endif()
 
 # A system's own libstdc++ can be older than the compiler, so every program loads a copy from the directory "libraries" beside

@@ -44,6 +44,12 @@ __attribute__((constructor)) static void forge(void) {
 """
 
 
+def compile_forger(directory):
+    """Returns the path of the library."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", directory / "forger.so"], input=FORGER.encode(), check=True)
+    return directory / "forger.so"
+
+
 def get_pages(relnode, blocks, database=5):
     """Returns the kind and the payload of a request for the newest version of the blocks."""
     return 14, struct.pack(f"<QBIIIBQQI{len(blocks)}I", 1, 1, 1663, database, relnode, 0, 2**64 - 1, 0, len(blocks), *blocks)
@@ -102,7 +108,7 @@ class Project:
     def write_forged(self, records):
         """Returns the LSN at which the records end."""
         directory = self.endpoint.dir
-        subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", directory / "forger.so"], input=FORGER.encode(), check=True)
+        compile_forger(directory)
         (directory / "records").write_bytes(b"".join(records))
         with contextlib.suppress(psycopg.Error):
             self.endpoint.sql("LOAD '../forger.so'")

@@ -63,6 +63,19 @@ def test_installed_programs_load_their_own_standard_library(installed):
         assert os.path.samefile(loaded, installed / "libraries/libstdc++.so.6"), program.name
 
 
+def test_a_job_loads_its_standard_library_from_a_directory_that_its_user_cannot_enter(make_cluster, temp_dir):
+    """The library gets another name, so that the system's own cannot take its place."""
+    (temp_dir / "private").mkdir(0o700)
+    programs = install(temp_dir / "private/usr")
+    diff = programs / "helium_diff"
+    diff.write_bytes(diff.read_bytes().replace(b"libstdc++.so.6\0", b"libstdc++.so.X\0"))
+    (programs / "libraries/libstdc++.so.X").symlink_to("libstdc++.so.6")
+    cluster = make_cluster(tenant=False, bin_dir=programs)
+    cluster.helium("project", "create", "shop")
+    cluster.helium("branch", "create", "dev", "--project", "shop")
+    cluster.helium("diff", "dev", "--project", "shop")
+
+
 def test_installed_programs_are_hardened(installed):
     descriptions = {path.name: subprocess.check_output(["readelf", "--wide", "--segments", "--dynamic", "--dyn-syms", path], text=True)
                     for path in installed.iterdir() if path.is_file()}

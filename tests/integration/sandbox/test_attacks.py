@@ -21,7 +21,7 @@ import psycopg
 import pytest
 
 from harness.cluster import parse_lsn, pid_alive, wait_until
-from harness.neighbours import FORGER
+from harness.neighbours import compile_forger
 from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, create_neighbour, pgbench_without_errors, run_inside
 from harness.storage_clients import PageServiceClient, Refused, WalServiceClient
 
@@ -422,11 +422,12 @@ def forge_wal(branch, records):
     cluster, timeline = branch.api.cluster, timeline_of(branch)
     cluster.expected_log.append(timeline)
     attack(branch, """
-        subprocess.run("gcc -shared -fPIC -xc - -o forger.so".split(), input=source.encode(), check=True)
+        with open("forger.so", "wb") as file:
+            file.write(library)
         with open("records", "wb") as file:
             for manager, info, words, *block in eval(records):
                 file.write(struct.pack(f"{4 + len(words)}I", 4 * len(words), manager, info, sum(block), *words))
-        """, source=FORGER, records=records)
+        """, library=compile_forger(cluster.dir).read_bytes(), records=records)
     with pytest.raises(psycopg.Error, match="missing magic block"):
         branch.sql("LOAD '../forger.so'")
 

@@ -46,9 +46,11 @@ bool limit_program() {
   return true;
 }
 
-std::vector<std::string> program_environment() {
-  std::vector<std::string> environment{"TMPDIR=.", "SQLITE_TMPDIR=."};
-  for (const char* name : {"LD_LIBRARY_PATH", "ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"}) {
+// The loader looks in the directory `libraries` first.
+std::vector<std::string> program_environment(std::string libraries) {
+  if (const char* others = std::getenv("LD_LIBRARY_PATH"); others && *others) libraries += fmt::format(":{}", others);
+  std::vector<std::string> environment{"TMPDIR=.", "SQLITE_TMPDIR=.", "LD_LIBRARY_PATH=" + libraries};
+  for (const char* name : {"ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"}) {
     if (const char* value = std::getenv(name)) environment.push_back(fmt::format("{}={}", name, value));
   }
   pass_failpoints(FailpointScope::kDaemons, environment);
@@ -74,10 +76,10 @@ Result<pid_t> start_program(Job& job, bool is_isolated, const std::vector<const 
   HELIUM_ASSIGN(const std::filesystem::path path, state::sibling_program("helium_diff"));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_TRY(give_to_program(job, job.dir()));
-  // PostgreSQL's user may be unable to enter the directory of the program, so it executes a descriptor.
+  // PostgreSQL's user may be unable to enter the directory of the program, so it gets descriptors for the program and
+  // for its libraries.
   HELIUM_ASSIGN(const Fd program, open_file(path, O_RDONLY));
   process::SpawnOptions options{.argv = {user ? fmt::format("/proc/self/fd/{}", program.get()) : path.string()},
-                                .environment = program_environment(),
                                 .working_dir = job.dir().string(),
                                 .stdin_fd = socket.get(),
                                 .stdout_fd = socket.get(),
@@ -90,12 +92,17 @@ Result<pid_t> start_program(Job& job, bool is_isolated, const std::vector<const 
     sandbox::Sandbox sandbox;
     for (const Connection* connection : connections) sandbox.add_socket_dir(connection->socket_dir);
     sandbox.add_writable(job.dir(), "/work");
-    options.argv = {"/usr/bin/env", "--chdir=/work", sandbox.add_own_program(path)};
+    const std::filesystem::path inside = sandbox.add_own_program(path);
+    options.argv = {"/usr/bin/env", "--chdir=/work", inside};
+    options.environment = program_environment(inside.parent_path() / "libraries");
     HELIUM_TRY(sandbox.wrap(options));
     return process::spawn(options);
   }
   for (const Connection* connection : connections) options.inherited_fds.push_back(connection->socket_dir.get());
   if (user) options.user = process::UserIds{user->uid, user->gid, {}};
+  HELIUM_ASSIGN(const Fd libraries, open_file(path.parent_path() / "libraries", O_RDONLY | O_DIRECTORY));
+  options.inherited_fds.push_back(libraries.get());
+  options.environment = program_environment(fmt::format("/proc/self/fd/{}", libraries.get()));
   return process::spawn(options);
 }
 
