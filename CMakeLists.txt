@@ -52,6 +52,8 @@ if(HELIUM_MOLD AND NOT CMAKE_CROSSCOMPILING)
   # the last bytes of a page that no segment maps. Such a program cannot start, and any change of its size can cause this.
   add_link_options(-fuse-ld=mold LINKER:-z,separate-code)
   add_link_options(LINKER:--no-threads)  # The build keeps all cores busy, and threads cost a third more processor time.
+  # Helium does not need libatomic, and mold 2.37 cannot read the linker script with which GCC 16 adds it.
+  add_link_options($<$<CXX_COMPILER_ID:GNU>:-fno-link-libatomic>)
 endif()
 
 add_library(project_options INTERFACE)
