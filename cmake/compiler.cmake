@@ -1,9 +1,9 @@
 # Checks the compiler, and gives the programs its runtime libraries. GCC builds Helium. clang builds only the tests that
 # need its sanitizers, its fuzzer or its analyses, and uses GCC's standard library.
-set(advice "Unset CXX, delete CMakeCache.txt and CMakeFiles in ${CMAKE_BINARY_DIR}, and run scripts/build, which finds or installs it.")
+set(advice "Unset CXX, delete CMakeCache.txt and CMakeFiles in ${CMAKE_BINARY_DIR}, and run scripts/build, which finds or installs GCC 16.")
 if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   set(gcc ${CMAKE_CXX_COMPILER})
-  # A cross compiler may be one release older, because it is published later.
+  # A cross compiler may be GCC 15, because scripts/toolchain cannot always get a newer one.
   if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15 OR (CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING))
     message(FATAL_ERROR "Helium needs GCC 16 or later, but ${gcc} is version ${CMAKE_CXX_COMPILER_VERSION}. ${advice}")
   endif()

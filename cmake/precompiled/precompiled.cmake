@@ -17,7 +17,7 @@ add_library(common_templates INTERFACE)  # Every daemon links it.
 if(HELIUM_PRECOMPILE AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   # g++ accepts a header only in a unit with the same options, so it gets one for each level of optimization.
   set(CMAKE_CXX_COMPILE_OPTIONS_PIE -fPIC)
-  add_compile_options(-pthread)  # Otherwise only the users of gRPC have it.
+  add_compile_options(-pthread)  # gRPC adds this option to its users, so the other units need it too.
   set(options -pthread -fno-semantic-interposition)
   foreach(level -O0 -O1 -O2)
     precompile_header(common${level}.gch common.h ${level} ${options})
