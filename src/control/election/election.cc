@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstdlib>
@@ -13,6 +14,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
+#include "common/http/client.h"
 #include "control/election/etcd_member.h"
 #include "control/election/leadership.h"
 #include "control/election/stopping_nodes.h"
@@ -34,6 +36,9 @@ constexpr auto kRenewalInterval = 300ms, kFollowInterval = 300ms, kRetryInterval
 constexpr Timeout kElectionRequestTimeout = 1s;
 // A node that is draining, stopping or full campaigns only if no other node has done so for this long.
 constexpr auto kDrainingDelay = 3s;
+// A node that reaches too few control nodes waits longer still. It could fail nothing over, and might never hand over.
+constexpr auto kCutOffDelay = 2 * kDrainingDelay;
+constexpr Timeout kProbeTimeout = 500ms;
 // A leader stops leading if it could not write to its disk for this long. A busy disk can take seconds for one sync.
 constexpr auto kDiskTimeout = 10s, kDiskCheckInterval = 1s;
 constexpr state::Revision kCommitsPerSnapshot = 5000;
@@ -180,13 +185,38 @@ class Follower {
     // Only one helium_control runs in a directory, so a key with this node's id is that of a process that has exited.
     if (status.leader && status.leader->node == cluster_.config.own_node)
       return client_.revoke_lease(status.leader->lease);
-    if (status.leader) leader_seen_at_ = begin;
-    const bool is_last_choice = !status.leader && (should_avoid_leading(cluster_, cluster_.config.own_node) ||
-                                                   self.slow_disk_checks > 0 || node::measure_disk(cluster_).is_full());
-    const bool has_disk = self.has_passed_disk_check && !has_disk_timed_out();
-    if (!status.leader && has_disk && (!is_last_choice || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
+    if (status.leader) {
+      leader_seen_at_ = begin;
+      last_leader_ = status.leader->node;
+    } else if (should_campaign(begin - leader_seen_at_)) {
+      return campaign();
+    }
     etcd::wait_for_new_status(client_, status, kFollowInterval);
     return {};
+  }
+
+  bool should_campaign(ElectionClock::duration without_leader) const {
+    const Election& self = own_election();
+    if (!self.has_passed_disk_check || has_disk_timed_out()) return false;
+    const bool is_unfit = should_avoid_leading(cluster_, cluster_.config.own_node) || self.slow_disk_checks > 0 ||
+                          node::measure_disk(cluster_).is_full();
+    if (is_unfit && without_leader <= kDrainingDelay) return false;
+    return without_leader > kCutOffDelay || reaches_half_of_control_nodes();
+  }
+
+  // Counts this node too. The last leader is asked last, because it has probably failed.
+  bool reaches_half_of_control_nodes() const {
+    std::vector<state::NodeConfig> others = cluster_.config.nodes;
+    std::erase_if(others, [&](const state::NodeConfig& each) {
+      return each.id == cluster_.config.own_node || !each.has_role(state::NodeRole::kControl);
+    });
+    std::ranges::partition(others, [&](const state::NodeConfig& each) { return each.id != last_leader_; });
+    size_t missing = others.size() / 2;
+    for (const state::NodeConfig& each : others) {
+      const HostPort address{each.host, cluster_.config.control.listen.http_port};
+      if (missing > 0 && http::request(address, "GET", "/v1/status", "", kProbeTimeout)) --missing;
+    }
+    return missing == 0;
   }
 
   void note_leader(const std::optional<etcd::Leader>& leader) {
@@ -212,6 +242,7 @@ class Follower {
   const etcd::Client client_{cluster_.dir(), kElectionRequestTimeout};
   state::Revision files_revision_ = 0;
   ElectionClock::time_point leader_seen_at_ = ElectionClock::now();
+  std::optional<state::NodeId> last_leader_;
 };
 
 Status maintain_etcd(state::Cluster& cluster) {

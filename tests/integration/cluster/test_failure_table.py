@@ -93,6 +93,24 @@ def test_a_leader_that_cannot_ask_the_other_control_nodes_hands_over(cluster, fa
     assert stored_values(cluster) == [0, 1]
 
 
+def test_a_node_that_cannot_reach_the_other_control_nodes_loses_each_election(cluster):
+    """It reaches etcd. As the leader it could fail nothing over, and would know no node to hand over to."""
+    faults, leader = ZoneFaults(cluster, None), cluster.leader()
+    drained, cut_off = faults.others(leader)
+    cluster.helium("node", "drain", drained.name, "--no-wait")  # It campaigns late, so the cut-off node has a good chance.
+
+    def victories(*hosts):
+        return sum((host.disk / ".helium/control.log").read_text().count("is now the leader") for host in hosts)
+
+    of_cut_off = victories(cut_off)
+    with faults.inject("blocked_outgoing_port:control+blocked_port:control", cut_off):
+        for _ in range(5):
+            leader, before = cluster.leader(), victories(*cluster.hosts.values())
+            faults.signal(leader, "control", "KILL")
+            wait_until(lambda: victories(*cluster.hosts.values()) > before, 90, "an election", 0.2)
+            assert victories(cut_off) == of_cut_off
+
+
 def test_a_shard_leaves_a_pageserver_that_keeps_crashing_before_it_has_caught_up(cluster):
     """Each restart is too short for the pageserver to count as down."""
     faults, host = ZoneFaults(cluster, None), host_of_pageserver(cluster)
