@@ -85,6 +85,10 @@ add_custom_target(programs)
 # Links each library against its declared dependencies alone.
 add_custom_target(link_checks)
 
+# The only source of a component whose group compiles all others (cmake/component.cmake).
+file(CONFIGURE OUTPUT empty.cc CONTENT "")
+add_library(empty OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
+
 # Lets tests find files in the source tree and the build directory (src/common/base/testing/source_dir.h).
 add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
@@ -104,7 +108,7 @@ include(cmake/component.cmake)
 include(cmake/console.cmake)
 
 # Components are listed in dependency order. A component may use only those listed before it.
-foreach(component
+add_components(
     common/base common/io common/auth common/pg common/wire common/http common/process common/object_store common/redo
     common/walclient common/broker_client common/web_token common/sandbox common/state
     broker
@@ -113,19 +117,16 @@ foreach(component
     compute/vfs compute/agent compute/transfer
     proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
-    diff
-    follower/base follower/logical
-    follower
-    node/limits node/daemons node/endpoints node/relay node/supervisor
-    control/store control/election control/clients control/features/backup control/core control/features/sources control/restore
-    control/features/jobs control/features/people control/features/merges control/features/mcp
+    diff)
+add_component_group(follower_group follower/base follower/logical follower)
+add_component_group(node_group node/limits node/daemons node/endpoints node/supervisor)
+add_components(node/relay control/placement)
+add_component_group(control_group PRECOMPILED control
+    control/store control/election control/features/backup control/clients control/core control/features/sources
+    control/nodes control/restore control/features/jobs control/features/people control/features/merges control/features/mcp
     control/features/copies control/features/upgrade control/features/webhooks control/features/verification
-    control/nodes control/features/encryption control/features/store_move
-    control/placement control/controller control/findings
-    control/admin control/api control/sim
-    cli)
-  add_subdirectory(src/${component})
-endforeach()
+    control/features/encryption control/features/store_move control/controller control/findings control/admin)
+add_components(control/api control/sim cli)
 add_dependencies(programs helium_vfs)
 # Builds what the cluster of ./quickstart runs.
 add_custom_target(demo)

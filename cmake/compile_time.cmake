@@ -4,6 +4,8 @@ add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 
 # Compilers are faster when their memory is in huge pages, and g++ is faster when it rarely collects garbage.
 add_compile_options($<$<CXX_COMPILER_ID:GNU>:--param=ggc-min-heapsize=786432>)
+# Without this option, g++ -O0 generates a function for each use of std::move or std::forward with a new type.
+add_compile_options($<$<CXX_COMPILER_ID:GNU>:-ffold-simple-inlines>)
 set(CMAKE_CXX_COMPILER_LAUNCHER env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 find_program(HELIUM_CCACHE ccache)
 if(HELIUM_CCACHE)  # DEPEND avoids an extra preprocessor run. ccache requires SLOPPINESS for precompiled headers.
@@ -11,15 +13,15 @@ if(HELIUM_CCACHE)  # DEPEND avoids an extra preprocessor run. ccache requires SL
        CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_PCH_EXTSUM=1 ${HELIUM_CCACHE})
 endif()
 
-# add_sources(layer a.cc b.cc [APART b.cc]) adds sources to a target. With HELIUM_UNITY, all sources except those after
-# APART are combined into a few units of equal size. CMake's own UNITY_BUILD is not used because it includes sources by
-# absolute path, so its units differ between clones.
-set(HELIUM_SOURCES_PER_UNIT 48)
+# add_sources(layer a.cc b.cc [APART b.cc] [OPTIONS -O0]) adds sources to a target, with further compiler options. With
+# HELIUM_UNITY, all sources except those after APART are combined into a few units of equal size. CMake's own UNITY_BUILD
+# is not used because it includes sources by absolute path, so its units differ between clones.
+set(HELIUM_SOURCES_PER_UNIT 80)
 if(HELIUM_UNITY)  # g++ treats included sources as headers, and warns of file-local types in them
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 endif()
 function(add_sources target)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "" "APART")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "" "APART;OPTIONS")
   set(lines)
   foreach(source ${ARG_UNPARSED_ARGUMENTS})
     if(HELIUM_UNITY AND NOT source IN_LIST ARG_APART)
@@ -28,6 +30,7 @@ function(add_sources target)
       list(APPEND lines "#include \"${path}\"\n")
     else()
       target_sources(${target} PRIVATE ${source})
+      set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS ${ARG_OPTIONS})
     endif()
   endforeach()
   list(LENGTH lines count)
@@ -43,6 +46,7 @@ function(add_sources target)
     set(unit ${CMAKE_CURRENT_BINARY_DIR}/from_${CMAKE_MATCH_1}_${CMAKE_MATCH_2}.cc)
     file(CONFIGURE OUTPUT ${unit} CONTENT "${text}")
     target_sources(${target} PRIVATE ${unit})
+    set_property(SOURCE ${unit} APPEND PROPERTY COMPILE_OPTIONS ${ARG_OPTIONS})
   endforeach()
 endfunction()
 
@@ -51,15 +55,14 @@ if(CMAKE_CXX_FLAGS MATCHES "sanitize=address,undefined")  # ccache 4.7 knows onl
   add_compile_options(-fsanitize-blacklist=unchecked_headers.txt)
 endif()
 
-# Packages compile everything with -O2. Other builds save half of the compile time on code whose speed does not matter,
-# and a third on code that spends its time in system calls.
+# Packages compile everything with -O2. Other builds save more than half of the compile time on code whose speed does not
+# matter, and almost half on code that spends its time in system calls.
 if(NOT HELIUM_OPTIMIZE_ALL)
   set(HELIUM_UNOPTIMIZED -O0)
-  if(HELIUM_UNIT_ONLY OR NOT CMAKE_BUILD_TYPE STREQUAL Debug)
-    set(HELIUM_LESS_INLINING -O1)
-    if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
-      list(APPEND HELIUM_LESS_INLINING -mllvm=-inline-threshold=30 -mllvm=-inlinehint-threshold=60)
-    endif()
+  if(HELIUM_UNIT_ONLY AND CMAKE_CXX_COMPILER_ID STREQUAL Clang)
+    set(HELIUM_LIGHTLY_OPTIMIZED -O1 -mllvm=-inline-threshold=30 -mllvm=-inlinehint-threshold=60)
+  elseif(NOT CMAKE_BUILD_TYPE STREQUAL Debug)
+    set(HELIUM_LIGHTLY_OPTIMIZED -Og)
   endif()
 endif()
 

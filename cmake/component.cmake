@@ -1,5 +1,5 @@
 # add_component(layer DEPS base io [LIBS PkgA::a] [EXCLUDE sub] [NO_UNITY b.cc] [FUZZED c.cc]
-#               [PRECOMPILED control] [UNOPTIMIZED | HOT | ALWAYS_OPTIMIZED] [LESS_INLINING sub])
+#               [PRECOMPILED control] [UNOPTIMIZED | HOT | ALWAYS_OPTIMIZED] [LIGHTLY_OPTIMIZED sub])
 #
 # Builds one directory under src/, with its subdirectories, as one library. Sources are globbed: X.cc belongs to the
 # library, X_test.cc belongs to NAME_test, and X_fuzz.cc becomes the fuzzer NAME_X_fuzz (HELIUM_FUZZ). *main.cc is left
@@ -16,12 +16,13 @@
 # - PRECOMPILED names a header in cmake/precompiled that the component uses in addition to common.h.
 # - UNOPTIMIZED marks a component that handles no queries, commits or pages. Only packages optimize it. The storage
 #   daemons, the agent and the proxy must not use one, because the linker could choose its slow copy of a template.
-# - HOT marks a component that computes for every WAL record or page. It gets -O2, and the others HELIUM_LESS_INLINING.
-# - LESS_INLINING lists the subdirectories of a hot component that manage it, or spend their time in system calls.
+# - HOT marks a component that computes for every WAL record or page. It gets -O2, and the others the options in
+#   HELIUM_LIGHTLY_OPTIMIZED.
+# - LIGHTLY_OPTIMIZED lists the subdirectories of a hot component that manage it, or spend their time in system calls.
 # - ALWAYS_OPTIMIZED marks a hot component that loops over bytes or pages. Sanitizer builds optimize only these,
-#   with HELIUM_LESS_INLINING.
+#   with HELIUM_LIGHTLY_OPTIMIZED.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "PRECOMPILED" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED;LESS_INLINING")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "PRECOMPILED" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED;LIGHTLY_OPTIMIZED")
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
   file(GLOB nested RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */CMakeLists.txt)
   foreach(file ${nested})
@@ -38,33 +39,36 @@ function(add_component name)
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
 
   add_library(${name} STATIC)
-  if(ARG_LESS_INLINING AND HELIUM_LESS_INLINING AND NOT HELIUM_UNIT_ONLY)
-    list(JOIN ARG_LESS_INLINING "|" dirs)
-    set(others ${sources})
-    list(FILTER others INCLUDE REGEX "^(${dirs})/")
-    list(REMOVE_ITEM sources ${others})
-    add_sources(${name} ${others} APART ${ARG_NO_UNITY})
-    get_target_property(units ${name} SOURCES)
-    set_property(SOURCE ${units} APPEND PROPERTY COMPILE_OPTIONS ${HELIUM_LESS_INLINING})
-  endif()
   if(HELIUM_FUZZ AND ARG_FUZZED)
     list(REMOVE_ITEM sources ${ARG_FUZZED})
-    add_sources(${name} ${ARG_FUZZED} APART ${ARG_NO_UNITY})
-    get_target_property(fuzzed_units ${name} SOURCES)
-    set_property(SOURCE ${fuzzed_units} APPEND PROPERTY COMPILE_OPTIONS -fsanitize=fuzzer-no-link)
+    add_sources(${name} ${ARG_FUZZED} APART ${ARG_NO_UNITY} OPTIONS -fsanitize=fuzzer-no-link)
   elseif(HELIUM_FUZZ AND fuzzers)
     target_compile_options(${name} PRIVATE -fsanitize=fuzzer-no-link)
   endif()
-  add_sources(${name} ${sources} APART ${ARG_NO_UNITY})
+  if(TARGET "${HELIUM_GROUP}")
+    list(REMOVE_ITEM sources ${ARG_NO_UNITY})
+    join_group(${name} ${sources})
+    target_sources(${name} PRIVATE ${ARG_NO_UNITY} $<TARGET_OBJECTS:empty>)
+  elseif(ARG_LIGHTLY_OPTIMIZED AND HELIUM_LIGHTLY_OPTIMIZED AND NOT HELIUM_UNIT_ONLY)
+    list(JOIN ARG_LIGHTLY_OPTIMIZED "|" dirs)
+    set(others ${sources})
+    list(FILTER others INCLUDE REGEX "^(${dirs})/")
+    list(REMOVE_ITEM sources ${others})
+    add_sources(${name} ${sources} APART ${ARG_NO_UNITY})  # These come first, because the linker keeps the first copy of a template.
+    add_sources(${name} ${others} APART ${ARG_NO_UNITY} OPTIONS ${HELIUM_LIGHTLY_OPTIMIZED})
+  else()
+    add_sources(${name} ${sources} APART ${ARG_NO_UNITY})
+  endif()
   target_link_libraries(${name} PUBLIC ${ARG_DEPS} ${ARG_LIBS} project_options Threads::Threads)
   if(ARG_UNOPTIMIZED OR (HELIUM_UNIT_ONLY AND NOT ARG_ALWAYS_OPTIMIZED))
     target_compile_options(${name} PRIVATE ${HELIUM_UNOPTIMIZED})
   elseif(HELIUM_UNIT_ONLY OR NOT (ARG_HOT OR ARG_ALWAYS_OPTIMIZED))
-    target_compile_options(${name} PRIVATE ${HELIUM_LESS_INLINING})
+    target_compile_options(${name} PRIVATE ${HELIUM_LIGHTLY_OPTIMIZED})
   endif()
   use_precompiled_header(${name} ${ARG_PRECOMPILED})
 
-  if(NOT HELIUM_UNIT_ONLY)
+  # Only the sanitizer builds have the components of a group as separate libraries, so they check those.
+  if((HELIUM_GROUP AND NOT TARGET "${HELIUM_GROUP}") OR (NOT HELIUM_GROUP AND NOT HELIUM_UNIT_ONLY))
     add_executable(${name}_link ${PROJECT_SOURCE_DIR}/cmake/empty_main.cc)
     target_link_libraries(${name}_link PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${name}> failpoints_disabled)
     set_target_properties(${name}_link PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/link)
@@ -99,19 +103,61 @@ function(add_component name)
   endif()
 endfunction()
 
-# add_daemon(safekeeper main.cc [UNOPTIMIZED] DEPS safekeeper http) builds a program that users run. Its source file gets
-# the macro HELIUM_VERSION, which it prints for --version. The program is linked twice: NAME_bin in bin/ obeys
-# failpoints, and NAME_installed, which "cmake --install" and the packages take, does not.
+# add_components(common/base common/io) adds the components in these directories under src/.
+function(add_components)
+  foreach(directory ${ARGN})
+    add_subdirectory(src/${directory})
+  endforeach()
+endfunction()
+
+# add_component_group(node_group [PRECOMPILED control] node/limits node/daemons) adds UNOPTIMIZED components that programs use
+# together. With HELIUM_UNITY, their sources share units in the group's library, except in sanitizer builds. That takes less
+# than half of the time, because g++ instantiates the same templates again in each unit. Names in anonymous namespaces must
+# therefore be distinct within the group.
+function(add_component_group HELIUM_GROUP)
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "PRECOMPILED" "")
+  if(NOT HELIUM_UNITY OR HELIUM_UNIT_ONLY)
+    add_components(${ARG_UNPARSED_ARGUMENTS})
+    return()
+  endif()
+  add_library(${HELIUM_GROUP} STATIC)
+  add_components(${ARG_UNPARSED_ARGUMENTS})
+  get_target_property(sources ${HELIUM_GROUP} SOURCES_OF_COMPONENTS)
+  add_sources(${HELIUM_GROUP} ${sources})
+  target_compile_options(${HELIUM_GROUP} PRIVATE ${HELIUM_UNOPTIMIZED})
+  use_precompiled_header(${HELIUM_GROUP} ${ARG_PRECOMPILED})
+endfunction()
+
+# Gives sources of a component to the current group. The component's own library then leads to that of the group.
+function(join_group component)
+  list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+  set_property(TARGET ${HELIUM_GROUP} APPEND PROPERTY SOURCES_OF_COMPONENTS ${ARGN})
+  target_compile_definitions(${HELIUM_GROUP} PRIVATE $<TARGET_PROPERTY:${component},COMPILE_DEFINITIONS>)
+  target_link_libraries(${HELIUM_GROUP} PRIVATE ${component})
+  target_link_libraries(${component} PRIVATE ${HELIUM_GROUP})
+endfunction()
+
+# add_daemon(safekeeper main.cc [UNOPTIMIZED | PREFER base] DEPS safekeeper http) builds a program that users run. Its source
+# file gets the macro HELIUM_VERSION, which it prints for --version. The program is linked twice: NAME_bin in bin/ obeys
+# failpoints, and NAME_installed, which "cmake --install" and the packages take, does not. A program with both kinds of
+# components lists the optimized ones after PREFER.
 function(add_daemon program source)
-  cmake_parse_arguments(PARSE_ARGV 2 ARG "UNOPTIMIZED" "" "DEPS;LIBS")
+  cmake_parse_arguments(PARSE_ARGV 2 ARG "UNOPTIMIZED" "" "DEPS;LIBS;PREFER")
+  if(ARG_UNOPTIMIZED)
+    set(ARG_PREFER base wire http)
+  endif()
   add_library(${program}_main OBJECT EXCLUDE_FROM_ALL ${source})
   target_link_libraries(${program}_main PUBLIC ${ARG_DEPS} ${ARG_LIBS})
   target_compile_definitions(${program}_main PRIVATE HELIUM_VERSION="${HELIUM_VERSION}")
   if(ARG_UNOPTIMIZED OR HELIUM_UNIT_ONLY)
     target_compile_options(${program}_main PRIVATE ${HELIUM_UNOPTIMIZED})
   else()
-    target_compile_options(${program}_main PRIVATE ${HELIUM_LESS_INLINING})
+    target_compile_options(${program}_main PRIVATE ${HELIUM_LIGHTLY_OPTIMIZED})
   endif()
+  # mold keeps the first copy of each template. That must be an optimized one, so that JSON and strings are fast everywhere.
+  foreach(library ${ARG_PREFER})
+    target_link_options(${program}_main INTERFACE $<TARGET_FILE:${library}>)
+  endforeach()
   use_precompiled_header(${program}_main)
   foreach(variant bin installed)
     add_executable(${program}_${variant})
@@ -119,8 +165,8 @@ function(add_daemon program source)
                           RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/${variant})
     add_dependencies(programs ${program}_${variant})
   endforeach()
-  target_link_libraries(${program}_bin PRIVATE common_templates ${program}_main failpoints_enabled)
-  target_link_libraries(${program}_installed PRIVATE common_templates ${program}_main failpoints_disabled)
+  target_link_libraries(${program}_bin PRIVATE ${program}_main failpoints_enabled)
+  target_link_libraries(${program}_installed PRIVATE ${program}_main failpoints_disabled)
   target_link_options(${program}_installed PRIVATE LINKER:--build-id)
   install(TARGETS ${program}_installed RUNTIME DESTINATION lib/helium)
 endfunction()

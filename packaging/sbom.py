@@ -109,7 +109,7 @@ def compiled_in_libraries(system, build_dir):
     if "deps not found" in recorded:
         sys.exit(f"error: the build in {build_dir} is incomplete. Build the target 'programs'.")
     files = {*re.findall(r"(?m)^    (.*)", recorded), *(each for each in inputs if each.endswith(".a"))}
-    for header in (each for each in inputs if re.fullmatch(r"[a-z]+-O\d\.gch", each)):
+    for header in (each for each in inputs if re.fullmatch(r"[a-z]+-O\w\.gch", each)):
         files.update(re.findall(r" (/\S+)", (build_dir / f"{header}.d").read_text()))
     source_dir = re.search(r"(?m)^helium_SOURCE_DIR:STATIC=(.*)", (build_dir / "CMakeCache.txt").read_text())[1]
     known = (f"{os.path.realpath(source_dir)}/", f"{build_dir}/", *gcc_directories())

@@ -3,6 +3,17 @@
 #ifndef HELIUM_PRECOMPILED_COMMON_H
 #define HELIUM_PRECOMPILED_COMMON_H
 
+#include <format>
+
+// Every unit would instantiate the formatters of std::format, which <ostream> and <chrono> use. The library has them,
+// and its header makes these declarations itself for C++20. The names are internal, so this is only for one version.
+#if _GLIBCXX_RELEASE == 16 && !defined(__clang__)
+namespace std::__format {
+extern template _Sink_iter<char> __do_vformat_to<char, 1>(_Sink_iter<char>, string_view, format_context&);
+extern template _Sink_iter<wchar_t> __do_vformat_to<wchar_t, 1>(_Sink_iter<wchar_t>, wstring_view, wformat_context&);
+}  // namespace std::__format
+#endif
+
 #include <algorithm>
 #include <array>
 #include <atomic>

@@ -1,4 +1,4 @@
-# Precompiles the headers that most units need, if HELIUM_PRECOMPILE is set. It also generates the code of
+# Precompiles the headers that most units need, if HELIUM_PRECOMPILE is set. With clang, it also generates the code of
 # common_templates.h once, with optimization. Components that are not optimized call that code.
 #
 # CMake's own precompiled headers differ between clones, which makes ccache miss. Here ccache compares a checksum of the
@@ -13,24 +13,17 @@ function(precompile_header output header)
   add_custom_target(make_${output} DEPENDS ${output})
 endfunction()
 
-add_library(common_templates INTERFACE)  # Every daemon links it.
 if(HELIUM_PRECOMPILE AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   # g++ accepts a header only in a unit with the same options, so it gets one for each level of optimization.
   set(CMAKE_CXX_COMPILE_OPTIONS_PIE -fPIC)
   add_compile_options(-pthread)  # gRPC adds this option to its users, so the other units need it too.
-  set(options -pthread -fno-semantic-interposition)
-  foreach(level -O0 -O1 -O2)
+  set(options -pthread -fno-semantic-interposition -ffold-simple-inlines)
+  foreach(level -O0 -Og -O2)
     precompile_header(common${level}.gch common.h ${level} ${options})
     precompile_header(control${level}.gch control.h ${level} ${options})
   endforeach()
   precompile_header(tests-O0.gch tests.h -O0 ${options} -DGTEST_HAS_PTHREAD=1)
   unset(options)
-  if(NOT HELIUM_OPTIMIZE_ALL)  # The linker keeps the first copy of each template, and objects come before libraries.
-    add_library(common_templates_code OBJECT ${CMAKE_CURRENT_LIST_DIR}/common_templates.cc)
-    target_include_directories(common_templates_code PRIVATE ${PROJECT_SOURCE_DIR}/src)
-    target_compile_options(common_templates_code PRIVATE -O1 -w -fkeep-inline-functions -fno-semantic-interposition)
-    target_sources(common_templates INTERFACE $<TARGET_OBJECTS:common_templates_code>)
-  endif()
 elseif(HELIUM_PRECOMPILE)
   precompile_header(common.pch common_templates.h -fpch-instantiate-templates -fpch-codegen)
   foreach(name tests control)

@@ -15,7 +15,7 @@ def run_default_tests():
     tests = [test for test in python_tests.select("not long") if test not in sanitized]
     build("release", ["link_checks", "vfs_dir_agent", *python_tests.targets(tests)])
     python_tests.run(tests)
-    build("asan", [*unit_tests.programs("asan"), *python_tests.daemon_targets("asan"), *fuzzers.select()])
+    build("asan", ["link_checks", *unit_tests.programs("asan"), *python_tests.daemon_targets("asan"), *fuzzers.select()])
     unit_tests.run_each_once()
     python_tests.run_on_sanitized_daemons("asan", sanitized)
     fuzzers.run(fuzzers.select())

@@ -5,7 +5,7 @@ find_program(HELIUM_GRPC_PLUGIN grpc_cpp_plugin REQUIRED)
 # The generated code is a separate library, so that Helium's warning flags do not apply to it.
 add_library(broker_proto STATIC broker.proto)
 target_link_libraries(broker_proto PUBLIC gRPC::grpc++ protobuf::libprotobuf)
-target_compile_options(broker_proto PRIVATE -O1 ${HELIUM_LESS_INLINING} $<$<BOOL:${HELIUM_UNIT_ONLY}>:-O0>)
+target_compile_options(broker_proto PRIVATE -O1 ${HELIUM_LIGHTLY_OPTIMIZED} $<$<BOOL:${HELIUM_UNIT_ONLY}>:-O0>)
 target_compile_options(broker_proto PUBLIC -Wno-cpp)  # Debian's Abseil includes <ciso646>, which has a #warning.
 target_include_directories(broker_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/proto
                            ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)

@@ -9,8 +9,6 @@ add_library(layer_model STATIC EXCLUDE_FROM_ALL testing/schedule.cc testing/scal
 target_link_libraries(layer_model PUBLIC layer)
 if(HELIUM_UNIT_ONLY)
   target_compile_options(layer_model PRIVATE -O0)
-else()
-  target_compile_options(layer_model PRIVATE -O1)
 endif()
 use_precompiled_header(layer_model)
 target_link_libraries(layer_test PRIVATE layer_model)

@@ -1,3 +1,0 @@
-// g++ generates the code of this header here. See precompiled.cmake.
-
-#include "common_templates.h"
