@@ -1,7 +1,8 @@
 #include "diff/merge/risks/related_tables.h"
 
 #include <algorithm>
-#include <boost/pending/disjoint_sets.hpp>
+
+#include "diff/schema/table_groups.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -21,42 +22,21 @@ bool is_below(const Catalog& catalog, ObjectId table, ObjectId top) {
 
 RelatedTables::RelatedTables(const schema::SchemaMerge& merge) : merge_(merge) {
   const Catalog &base = merge.source().a, &source = merge.source().b, &target = merge.target().b;
-  // The elements of the sets are the objects of the base, followed by those of the source and those of the target.
-  // The last element stands for all members of extensions.
-  const size_t source_offset = base.size(), target_offset = source_offset + source.size();
-  const size_t extensions = target_offset + target.size();
-  boost::disjoint_sets_with_storage<> sets(extensions + 1);
-  for (const auto& [catalog, offset] :
-       {std::pair{&base, size_t{0}}, {&source, source_offset}, {&target, target_offset}}) {
-    for (ObjectId id = 0; id < catalog->size(); ++id) {
-      const schema::Object& table = (*catalog)[id];
-      if (table.kind != Kind::kTable) continue;
-      const std::vector<ObjectId> ancestors = catalog->ancestors_of(id);
-      for (const ObjectId ancestor : ancestors) sets.union_set(offset + id, offset + ancestor);
-      if (ancestors.empty() && (table.has("inherits") || table.has("partition bound")))
-        sets.union_set(offset + id, extensions);
-    }
-  }
-  for (ObjectId id = 0; id < base.size(); ++id) {
-    const ObjectId in_source = merge.source().matching.to_b[id], in_target = merge.target().matching.to_b[id];
-    if (base[id].kind != Kind::kTable) continue;
-    if (in_source != kNone) sets.union_set(size_t{id}, source_offset + in_source);
-    if (in_target != kNone) sets.union_set(size_t{id}, target_offset + in_target);
-  }
+  schema::TableGroups groups({&merge.source(), &merge.target()});
   for (ObjectId id = 0; id < source.size(); ++id) {  // Both sides may have created the same table.
     const ObjectId merged = source[id].kind == Kind::kTable ? merge.merged_object(id) : kNone;
     const ObjectId in_target = merged == kNone ? kNone : merge.merged().matching.to_a[merged];
-    if (in_target != kNone) sets.union_set(source_offset + id, target_offset + in_target);
+    if (in_target != kNone) groups.unite(source, id, target, in_target);
   }
-  group_of_extensions_ = sets.find_set(extensions);
+  group_of_extensions_ = groups.group_of(base, kNone);
   for (ObjectId id = 0; id < base.size(); ++id)
-    if (base[id].kind == Kind::kTable) base_groups_[id] = sets.find_set(size_t{id});
+    if (base[id].kind == Kind::kTable) base_groups_[id] = groups.group_of(base, id);
   for (ObjectId id = 0; id < source.size(); ++id)
-    if (source[id].kind == Kind::kTable) source_tables_[source[id].oid] = {id, sets.find_set(source_offset + id)};
+    if (source[id].kind == Kind::kTable) source_tables_[source[id].oid] = {id, groups.group_of(source, id)};
   for (ObjectId id = 0; id < target.size(); ++id) {
     if (target[id].kind == Kind::kTable && !target[id].has("partition key") &&
         merge.merged().matching.to_b[id] != kNone)
-      target_tables_[sets.find_set(target_offset + id)].push_back(id);
+      target_tables_[groups.group_of(target, id)].push_back(id);
   }
 }
 

@@ -1,5 +1,5 @@
-// Groups the tables between which a row can have moved. Those are the tables of one partition tree or inheritance tree,
-// in the base, in the source or in the target. It is pure.
+// Tells where the target may have a row that has moved. Tables are related if they are in one group of
+// schema::TableGroups for the base, the source and the target. It is pure.
 
 #pragma once
 
