@@ -22,6 +22,7 @@
 #include "diff/merge/risks/dropped_tables.h"
 #include "diff/merge/risks/missed_rows.h"
 #include "diff/merge/risks/partial_effects.h"
+#include "diff/merge/risks/table_trees.h"
 #include "diff/merge/risks/unmerged_changes.h"
 #include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/rows/serial_keys.h"
@@ -60,6 +61,8 @@ struct MergeJob {
   schema::Comparison comparison{};
   schema::RawCatalog raw_base{}, raw_source{};
   std::string diff_digest{};
+  WrittenPartitions written_partitions{};
+  std::vector<PartialMove> partial_moves{};
   bool should_retry = false;  // An attempt sets this if it has failed only because of other transactions.
   // An attempt sets these if it could not lock the rows and sequences while it held the locks of its SQL.
   std::vector<std::pair<const DiffTable*, TableLayout>> busy_tables{};
@@ -335,6 +338,8 @@ Status MergeAttempt::check_changes() {
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
+  if (input_.bug != MergeBug::kIgnoresDataMoves)
+    check_table_trees(input_, summary_, job_.written_partitions, *schema_, outcome_);
   HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_with_target_)
                  .check(outcome_));
   return job_.base.is_missed() ? request_base() : Status();
@@ -395,6 +400,7 @@ Status MergeAttempt::stage_tables() {
     const std::optional<schema::TargetRelation> names = target_names(*changes.b, changes.columns);
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
+  check_partial_moves(input_, job_.partial_moves, outcome_);
   check_trees_of_migration(input_, migrated_.removed_children, outcome_);
   migrated_.tables_with_inserts.merge(find_tables_with_migrated_keys(input_, schema_->target()));
   check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
@@ -461,6 +467,12 @@ Status MergeAttempt::lock_rows() {
 }
 
 Status MergeAttempt::decide() {
+  for (StagedTable& table : tables_) {
+    activity_ = "find the rows to delete in table " + table.layout().display_name();
+    const Status locked = table.lock_rows_without_key();
+    if (!locked && locked.error().code == ErrorCode::kTimeout) job_.should_retry = true;
+    HELIUM_TRY(locked);
+  }
   activity_ = "check the keys of the changed rows";
   HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
   if (!input_.is_target_base && input_.bug != MergeBug::kIgnoresChangedKeys)
@@ -622,6 +634,12 @@ void MergeAttempt::add_schema_problems(const std::vector<schema::Problem>& probl
   }
 }
 
+Result<nlohmann::json> read_optional_document(const DiffReader& diff, std::string_view name) {
+  Result<nlohmann::json> document = diff.document(name);
+  if (!document && document.error().code == ErrorCode::kNotFound) return Result<nlohmann::json>(std::in_place);
+  return document;
+}
+
 Result<MergeJob> read_merge_job(const nlohmann::json& fields) {
   HELIUM_ASSIGN(MergeInput input, parse_merge_input(fields));
   HELIUM_ASSIGN(DiffReader diff, DiffReader::open(fields.at("diff_file").get<std::string>()));
@@ -632,6 +650,14 @@ Result<MergeJob> read_merge_job(const nlohmann::json& fields) {
   HELIUM_ASSIGN(const nlohmann::json raw, job.diff.document("raw_catalogs"));
   job.raw_base = schema::parse_raw_catalog(raw.at("a"));
   job.raw_source = schema::parse_raw_catalog(raw.at("b"));
+  HELIUM_ASSIGN(const nlohmann::json partitions, read_optional_document(job.diff, "written_partitions"));
+  if (!partitions.is_null()) {
+    partitions.at("inserted").get_to(job.written_partitions.inserted);
+    partitions.at("updated").get_to(job.written_partitions.updated);
+  }
+  HELIUM_ASSIGN(const nlohmann::json moves, read_optional_document(job.diff, "partial_moves"));
+  for (const nlohmann::json& move : moves)
+    job.partial_moves.push_back({move.at("selected"), move.at("left_out"), move.at("is_in_schema")});
   return job;
 }
 

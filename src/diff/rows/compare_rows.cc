@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "diff/base/job.h"
@@ -26,6 +27,11 @@ constexpr const char* kScanSettings = R"(
 constexpr size_t kRelationsPerRollback = 16;
 constexpr size_t kBufferedUpdatesMax = 1 << 19;
 
+// Tells which halves of a move a table's changes may have. A row that has reused a key counts as both.
+struct MoveHalves {
+  bool gains_rows = false, loses_rows = false;
+};
+
 class RowComparison {
  public:
   RowComparison(Session& a, Session& b, const ChangedFiles& changes, bool is_for_merge, RowsBug planted_bug,
@@ -41,27 +47,53 @@ class RowComparison {
   Status run(const Plan& plan) {
     for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute(kScanSettings));
     table_count_ = plan.tables.size();
+    std::vector<MoveHalves> halves;
     for (const TablePlan& table : plan.tables) {
-      if (Status compared = compare_table(table); !compared) {
-        return fail(std::move(compared).error().context("compare " + table.table.relation().display_name()));
-      }
+      HELIUM_TRY(compare_table(table, false));
+      halves.push_back(halves_);
       ++tables_done_;
     }
+    HELIUM_TRY(find_partial_moves(plan, halves));
     for (const SequencePlan& sequence : plan.sequences) HELIUM_TRY(compare_sequence(sequence));
     summary_.not_compared.insert(summary_.not_compared.end(), plan.not_compared.begin(), plan.not_compared.end());
     if (!is_for_merge_) return {};
+    HELIUM_TRY(writer_.put_document("written_partitions", {{"inserted", inserted_into_}, {"updated", updated_in_}}));
     return writer_.put_document("replaced_rows", replaced_rows_);
   }
 
  private:
+  // A move can change all values of a row, so any lost row may be any gained one. `halves` are those of Plan::tables.
+  // This reads a table that is left out only if a selected table of its group has gained or lost rows.
+  Status find_partial_moves(const Plan& plan, const std::vector<MoveHalves>& halves) {
+    nlohmann::json moves = nlohmann::json::array();
+    for (const TablePlan& other : plan.left_out) {
+      bool is_compared = false, is_in_schema = false;
+      const TablePlan* found = nullptr;
+      for (size_t i = 0; i < plan.tables.size() && !is_in_schema; ++i) {
+        if (plan.tables[i].group != other.group || !(halves[i].gains_rows || halves[i].loses_rows)) continue;
+        if (!std::exchange(is_compared, true)) HELIUM_TRY(compare_table(other, true));
+        const bool may_have_left = halves[i].loses_rows && halves_.gains_rows;
+        if (may_have_left || (halves[i].gains_rows && halves_.loses_rows)) found = &plan.tables[i];
+        is_in_schema = may_have_left && plan.tables[i].leaves_its_tree;
+      }
+      if (found == nullptr) continue;
+      moves.push_back({{"selected", found->table.relation().display_name()},
+                       {"left_out", other.table.relation().display_name()},
+                       {"is_in_schema", is_in_schema}});
+    }
+    return moves.empty() ? Status() : writer_.put_document("partial_moves", moves);
+  }
+
   // A row that was replaced by one with equal values is added as an update, so that a merge can check who uses it.
-  Status find_replaced_rows(const DiffTable& table, RowPairing& pairing) {
+  Status find_replaced_rows(const DiffTable& table, bool is_left_out, RowPairing& pairing) {
     KeyInState in_a{a_}, in_b{b_};
     for (const size_t position : table.key) {
       in_a.columns.push_back(table.columns[position].old_name);
       in_b.columns.push_back(table.columns[position].name);
     }
     HELIUM_ASSIGN(const OtherRows others, find_other_rows(in_a, in_b, std::exchange(updates_, {})));
+    if (!others.ids.empty()) halves_ = {true, true};
+    if (is_left_out) return {};
     for (int64_t id : others.ids) {
       if (id < 0) {
         HELIUM_ASSIGN(const std::string line, pairing.read_line(std::exchange(id, writer_.next_row_id())));
@@ -73,40 +105,53 @@ class RowComparison {
     return {};
   }
 
-  Status compare_table(const TablePlan& plan) {
+  // Sets `halves_`. A table that is left out does not appear in the diff file.
+  Status compare_table(const TablePlan& plan, bool is_left_out) {
+    halves_ = {.loses_rows = plan.leaves_its_tree && plan.table.b};
+    Status compared = compare_leaves(plan, is_left_out);
+    if (compared) return {};
+    return fail(std::move(compared).error().context("compare " + plan.table.relation().display_name()));
+  }
+
+  Status compare_leaves(const TablePlan& plan, bool is_left_out) {
     const bool has_whole_leaves = !plan.a.whole_leaves.empty() || !plan.b.whole_leaves.empty();
     bool reads_all = changes_.all_blocks;
     if (reads_all || has_whole_leaves || !plan.leaves.empty()) {
-      HELIUM_ASSIGN(std::optional<std::string> reason, write_table(plan, reads_all));
+      HELIUM_ASSIGN(std::optional<std::string> reason, write_table(plan, reads_all, is_left_out));
       // A role may be allowed to read a partitioned table but not its partitions.
       if (reason && !reads_all && plan.table.is_partitioned) {
         reads_all = true;
-        HELIUM_ASSIGN(reason, write_table(plan, reads_all));
+        HELIUM_ASSIGN(reason, write_table(plan, reads_all, is_left_out));
       }
       if (reason) {
-        summary_.not_compared.push_back({"table", plan.table.relation().display_name(), *reason});
+        halves_ = {true, true};
+        if (!is_left_out) summary_.not_compared.push_back({"table", plan.table.relation().display_name(), *reason});
         return {};
       }
     }
+    if (is_left_out) return {};
     ++summary_.statistics.tables;
     if (reads_all || has_whole_leaves) ++summary_.statistics.whole_tables;
     return {};
   }
 
   // Writes the table's changed rows, or returns the reason why it cannot be compared.
-  Result<std::optional<std::string>> write_table(const TablePlan& plan, bool reads_all) {
+  Result<std::optional<std::string>> write_table(const TablePlan& plan, bool reads_all, bool is_left_out) {
     const std::string name = plan.table.relation().display_name();
     const auto show_progress = [&](const char* activity, uint64_t rows) {
       report_progress("rows",
                       fmt::format("comparing {}{}", name, rows == 0 ? "" : fmt::format(": {} {}", rows, activity)),
                       tables_done_, table_count_);
     };
+    const bool is_merged_in_place = is_for_merge_ && plan.table.a && plan.table.b;
+    const bool follows_rows = is_merged_in_place && !plan.table.key.empty();
+    const bool notes_partitions = is_merged_in_place && plan.table.is_partitioned && !is_left_out;
     const TableReader::Context context{
         .a = a_,
         .b = b_,
         .statistics = summary_.statistics,
         .fork_next_xid = changes_.fork ? static_cast<uint32_t>(changes_.fork->next_xid) : 0,
-        .reads_addresses = is_for_merge_ && plan.table.a && plan.table.b && !plan.table.key.empty(),
+        .reads_addresses = follows_rows || notes_partitions,
         .planted_bug = bug_,
         .on_progress = [&](uint64_t rows) { show_progress("rows read", rows); }};
     show_progress("", 0);
@@ -121,13 +166,18 @@ class RowComparison {
     uint64_t written = 0;
     HELIUM_TRY(pairing.finish([&](const RowChange& row) -> Status {
       if (++written % 4096 == 0) show_progress("changed rows written", written);
-      if (context.reads_addresses && row.change == Change::kUpdate)
+      halves_.gains_rows |= row.change == Change::kInsert;
+      halves_.loses_rows |= row.change == Change::kDelete;
+      if (notes_partitions && row.id >= 0 && row.change != Change::kDelete)
+        (row.change == Change::kInsert ? inserted_into_ : updated_in_)
+            .insert(parse_tuple_address(row.new_address).table);
+      if (follows_rows && row.change == Change::kUpdate)
         updates_.push_back({parse_tuple_address(row.old_address), parse_tuple_address(row.new_address),
                             row.id < 0 ? row.id : writer_.next_row_id(), row.id < 0});
-      if (row.id >= 0) HELIUM_TRY(writer_.add_row(row));
-      return updates_.size() < kBufferedUpdatesMax ? Status() : find_replaced_rows(plan.table, pairing);
+      if (row.id >= 0 && !is_left_out) HELIUM_TRY(writer_.add_row(row));
+      return updates_.size() < kBufferedUpdatesMax ? Status() : find_replaced_rows(plan.table, is_left_out, pairing);
     }));
-    HELIUM_TRY(find_replaced_rows(plan.table, pairing));
+    HELIUM_TRY(find_replaced_rows(plan.table, is_left_out, pairing));
     HELIUM_TRY(writer_.end_table(plan.table));
     return std::nullopt;
   }
@@ -188,6 +238,8 @@ class RowComparison {
   Summary& summary_;
   std::vector<TuplePair> updates_;
   std::vector<std::pair<int64_t, int64_t>> replaced_rows_;  // the first id and the end of each range
+  std::set<uint32_t> inserted_into_, updated_in_;           // the OIDs of partitions in B
+  MoveHalves halves_;                                       // of the table that was compared last
   size_t table_count_ = 0, tables_done_ = 0, locked_relations_ = 0;
 };
 

@@ -9,7 +9,8 @@
 namespace helium::diff::rows {
 
 // Both sessions must be in a transaction. With ChangedFiles::all_blocks, this is the full comparison. For a merge, it
-// also writes the document "replaced_rows".
+// also writes the documents "replaced_rows" and "written_partitions". It writes "partial_moves" if rows may have moved
+// between the plan's tables and those that it leaves out.
 //
 // A table or sequence that the role may not read, or whose rows cannot be stored, is listed as not compared. Any other
 // error of the sessions or the writer is returned.

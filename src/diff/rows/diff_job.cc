@@ -8,6 +8,7 @@
 #include "diff/base/job.h"
 #include "diff/base/queries.h"
 #include "diff/rows/compare_rows.h"
+#include "diff/rows/left_out_tables.h"
 #include "diff/rows/other_contents.h"
 #include "diff/rows/table_filter.h"
 #include "diff/schema/raw_catalog.h"
@@ -99,13 +100,15 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   if (scope.is_merge || scope.is_undo) {
     for (const StateFacts* state : {&facts_a, &facts_b}) HELIUM_TRY(check_unambiguous(scope.tables, *state));
   }
+  const schema::Selection selection = select_tables(schemas, scope);
   if (scope.is_merge) {
-    const schema::SeparatePartitions separate = find_separate_partitions(schemas, select_tables(schemas, scope));
+    const schema::SeparatePartitions separate = find_separate_partitions(schemas, selection);
     input.separate_in_a = separate.a;
     input.separate_in_b = separate.b;
   }
   HELIUM_ASSIGN(Plan plan, make_plan(input));
   if (scope.is_merge && reads_rows) HELIUM_TRY(examine_other_contents(*a, *b, input, plan));
+  if (scope.is_merge || scope.is_undo) HELIUM_TRY(add_left_out_tables(schemas, selection, input, plan));
 
   const auto write_file = [&](const std::filesystem::path& path) -> Result<nlohmann::json> {
     HELIUM_ASSIGN(const auto writer, DiffWriter::create(path, job.value("max_file_bytes", uint64_t{0})));

@@ -53,6 +53,9 @@ struct TablePlan {
   DiffTable table;
   SidePlan a, b;
   std::vector<LeafBlocks> leaves;
+  // Only add_left_out_tables() sets these.
+  size_t group = 0;              // of schema::TableGroups
+  bool leaves_its_tree = false;  // It has another parent in B, or none, or is dropped there.
 };
 
 struct SequencePlan {
@@ -64,6 +67,7 @@ struct Plan {
   std::vector<TablePlan> tables;        // ordered by schema and name
   std::vector<SequencePlan> sequences;  // those that may differ
   std::vector<NotCompared> not_compared;
+  std::vector<TablePlan> left_out;  // See left_out_tables.h.
 };
 
 // Errors: kNotFound if a table filter selects nothing.

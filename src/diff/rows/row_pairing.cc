@@ -27,8 +27,9 @@ class KeyGroup {
   Status add(std::string_view line, int64_t sign, std::string_view address, int64_t number) {
     if (!lines_.empty() && lines_.back().text == line && cancels_equal_rows_) {
       lines_.back().count += sign;
-      const std::string_view other = lines_.back().address;
+      const std::string other = lines_.back().address;
       if (address == other) return {};
+      if (sign > 0) lines_.back().address = address;
       return emit_({.change = Change::kUpdate,
                     .id = -number,
                     .old_address = sign < 0 ? address : other,
@@ -55,6 +56,7 @@ class KeyGroup {
         RowChange row{.change = line.count < 0 ? Change::kDelete : Change::kInsert,
                       .count = static_cast<uint64_t>(std::abs(line.count))};
         (line.count < 0 ? row.old_line : row.new_line) = line.text;
+        if (line.count > 0) row.new_address = line.address;
         HELIUM_TRY(emit_(row));
       }
     }

@@ -34,6 +34,7 @@ class RowPairing {
   // Passes each changed row to `emit`. The rows are ordered by key, with non-negative integers in numeric order. Keys
   // are compared by their text, so a key that changes from 1.0 to 1.00 gives a delete and an insert.
   // Two equal rows with different addresses give an update with a negative id, which is for read_line().
+  // An insert has the address of one of its equal rows in B.
   Status finish(const std::function<Status(const RowChange&)>& emit);
   Result<std::string> read_line(int64_t id);
 

@@ -11,7 +11,7 @@ import random
 import psycopg
 import pytest
 
-from merge_support import fork, merge_server, run_job  # noqa: F401 (fixtures)
+from merge_support import finish_job, fork, merge_server, run_job, start_job  # noqa: F401 (fixtures)
 from schema_support import ScriptError, schema_server, states  # noqa: F401 (fixtures)
 
 # The decisions do not depend on the version of PostgreSQL.
@@ -32,6 +32,8 @@ PARTITIONS = f"""
 INHERITANCE = f"""
     CREATE TABLE t ({COLUMNS}); CREATE TABLE p1 (PRIMARY KEY (id)) INHERITS (t); CREATE TABLE p2 (PRIMARY KEY (id)) INHERITS (t);
     INSERT INTO t VALUES (41, 6, 60, NULL); {OTHERS}"""
+CHECKED = "ALTER TABLE t ADD CONSTRAINT old CHECK (n > 0); CREATE TABLE kind AS SELECT generate_series(0, 9) id;" \
+          "ALTER TABLE kind ADD PRIMARY KEY (id); ALTER TABLE s ADD CONSTRAINT old CHECK (n > 0); ALTER TABLE empty ADD CONSTRAINT old CHECK (n > 0);"
 
 CREATE = "CREATE TABLE p3 PARTITION OF t FOR VALUES FROM (20) TO (30);"
 ATTACH = "ALTER TABLE t ATTACH PARTITION s FOR VALUES FROM (20) TO (30);"
@@ -93,6 +95,15 @@ COLUMN_CHANGES = {
     "a column that is dropped only there": "ALTER TABLE ONLY {0} DROP a;",
     "a replaced column": "ALTER TABLE {0} DROP a; ALTER TABLE {0} ADD a inet;",
 }
+# These need CHECKED. Each also changes an index, which shows in which order the statements of the two sides seem to have run.
+CONSTRAINT_CHANGES = {
+    "a new check": "ALTER TABLE t ADD CHECK (c > 0); CREATE INDEX ON t (c);",
+    "a new foreign key": "ALTER TABLE t ADD FOREIGN KEY (c) REFERENCES kind; CREATE INDEX ON t (c);",
+    "a dropped check": "ALTER TABLE t DROP CONSTRAINT old; CREATE INDEX ON t (c);",
+    "a replaced check": "ALTER TABLE t DROP CONSTRAINT old, ADD CONSTRAINT old CHECK (n > 1); CREATE INDEX ON t (c);",
+    "a column with a check": "ALTER TABLE t ADD d int CHECK (d > 0); CREATE INDEX ON t (d);",
+    "only an index": "CREATE INDEX ON t (c);",
+}
 ROW_CHANGES = ["INSERT INTO t VALUES (3, 8, 80);", "INSERT INTO s VALUES (23, 8, 80);", "UPDATE t SET c = 9 WHERE id = 1;",
                "UPDATE t SET c = 9 WHERE id = 35;", "DELETE FROM t WHERE id = 1;", "DELETE FROM t WHERE id = 35;"]
 # These find their row in any table of the tree, also if it has another key.
@@ -102,8 +113,14 @@ TABLES = """
     SELECT oid::regclass::text, pg_get_expr(relpartbound, oid), ARRAY(SELECT inhparent::regclass::text FROM pg_inherits WHERE inhrelid = c.oid),
            ARRAY(SELECT concat_ws(' ', attname, atttypid::regtype, attnotnull, attislocal, pg_get_expr(adbin, adrelid))
                  FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
-                 WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attname)
+                 WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attname),
+           ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = c.oid AND contype <> 'n' ORDER BY 1),
+           ARRAY(SELECT split_part(pg_get_indexdef(indexrelid), ' USING ', 2) FROM pg_index WHERE indrelid = c.oid ORDER BY 1)
     FROM pg_class c WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p')"""
+
+
+def without_keys(sql):
+    return sql.replace("(PRIMARY KEY (id))", "()").replace("PRIMARY KEY", "NOT NULL")
 
 
 def contents(database, *statements):
@@ -152,6 +169,10 @@ def other_tree_changes(name):
     base, tree_change = TREE_CHANGES[name]
     return [other for other_base, other in TREE_CHANGES.values() if other_base == base and other != tree_change and
             not any(each in other and each in tree_change for each in (CREATE, DETACH, INHERIT, RELEASE, "empty INHERIT", "DROP TABLE p1"))]
+
+
+def long_case(*values):
+    return pytest.param(*values, marks=pytest.mark.long)
 
 
 def sample(name, cases):
@@ -207,7 +228,41 @@ MERGES = {
     "a row changes while another child is released": (INHERITANCE, ROW_CHANGES[3], RELEASE, None),
     "an update below a new root misses a copy": (PARTITIONS, UPDATE + NEW_ROOT, TREE_CHANGES["a detached partition that is copied"][1],
                                                  "missed_rows"),
+    "an insert misses a detached partition": (PARTITIONS, "INSERT INTO p1 VALUES (3)", DETACH, "missed_rows"),
+    "a row is inserted while another partition is dropped": (without_keys(PARTITIONS), "INSERT INTO t VALUES (50)", "DROP TABLE p1", None),
+    "a check misses a detached partition": (PARTITIONS, DETACH, CONSTRAINT_CHANGES["a new check"], "missed_rows"),
+    "an index reaches a detached partition": (PARTITIONS, DETACH, CONSTRAINT_CHANGES["only an index"], None),
+    "a deleted row has taken the key of another one": (PARTITIONS, "DELETE FROM t WHERE id = 2; UPDATE t SET id = 2 WHERE id = 1", DELETE,
+                                                       "changed_key"),
     "a partition swaps names by itself": (PARTITIONS, DETACH + COLUMN_CHANGES["swapped names"].format("p1") + REATTACH, None, "unsupported"),
+}
+# Like MERGES, for the long tests.
+MORE_MERGES = {
+    "both sides only delete a row without a key": (without_keys(PARTITIONS), DELETE, DELETE, "conflicts"),
+    "a row without a key moves while another one is inserted": (without_keys(INHERITANCE), MOVE.format("p2"), ROW_CHANGES[0], None),
+    "an insert without a key misses a detached partition": (without_keys(PARTITIONS), "INSERT INTO p1 TABLE p1", DETACH, "missed_rows"),
+    "an insert misses a dropped partition": (PARTITIONS, "INSERT INTO p1 VALUES (3)", "DROP TABLE p1", "missed_rows"),
+    "a deleted row has left a child that the target drops": (INHERITANCE, MOVE.format("p2"), DELETE + "DROP TABLE p1", "missed_rows"),
+    "an insert misses a detached subtree": (PARTITIONS + TREE_CHANGES["a new subtree"][1], "INSERT INTO p3 VALUES (23)",
+                                            "ALTER TABLE t DETACH PARTITION m", "missed_rows"),
+    "an update reaches only the copy of a partition": (PARTITIONS, "UPDATE p1 SET c = 9", RELOAD, "missed_rows"),
+    "an insert reaches a new partition": (PARTITIONS, "INSERT INTO t VALUES (23)", CREATE, None),
+    "a dropped check stays in a detached partition": (PARTITIONS + CHECKED, DETACH, CONSTRAINT_CHANGES["a dropped check"], "missed_rows"),
+    "a foreign key misses a detached partition": (PARTITIONS + CHECKED, DETACH, CONSTRAINT_CHANGES["a new foreign key"], "missed_rows"),
+    "a check reaches a new partition": (PARTITIONS, CREATE + NEW_ROW, CONSTRAINT_CHANGES["a new check"], None),
+}
+# The base, the statements of the source, and a table whose changes are only a half of a move.
+HALVES = {
+    "the old partition": (PARTITIONS, NEW_KEY, "p1"),
+    "the new partition": (PARTITIONS, NEW_KEY, "p2"),
+    "the parent": (INHERITANCE, MOVE.format("t"), "t"),
+    "a child without a key": (without_keys(INHERITANCE), MOVE.format("p2"), "p1"),
+    "a partition that is split off": (PARTITIONS, SPLIT_NEW, "p2"),
+    "a dropped partition": (PARTITIONS, REPLACE, "p1"),
+    "a detached partition": (PARTITIONS, RELOAD, "p1"),
+    "the copy of a released child": (INHERITANCE, TREE_CHANGES["a released child that is copied"][1], "p2"),
+    "a partition that reuses the key": (PARTITIONS, NEW_KEY + "INSERT INTO t VALUES (1)", "p1"),
+    "a row whose old key is reused": (PARTITIONS, NEW_KEY + "INSERT INTO t VALUES (1)", "p2"),
 }
 # The base, the statements, and the outcome.
 SCRIPTS = {
@@ -222,9 +277,9 @@ SCRIPTS = {
 
 
 @one_version
-@pytest.mark.parametrize("name", MERGES)
+@pytest.mark.parametrize("name", [*MERGES, *map(long_case, MORE_MERGES)])
 def test_a_merge_in_which(fork, name):
-    base, source, target, problem = MERGES[name]
+    base, source, target, problem = (MERGES | MORE_MERGES)[name]
     if problem:
         fork(base).change(source, target).blocked(problem)
     else:
@@ -239,6 +294,15 @@ def test_a_resolution_does_not_duplicate_a_row_that_has_moved_to_another_child(f
 
 
 @one_version
+@pytest.mark.parametrize("base, source, target", [
+    (INHERITANCE, MOVE.format("p2"), DELETE), long_case(INHERITANCE, DELETE, MOVE.format("p2")), long_case(INHERITANCE, MOVE.format("p2"), UPDATE),
+    long_case(PARTITIONS, NEW_KEY, UPDATE), long_case(PARTITIONS, DELETE, NEW_KEY), long_case(PARTITIONS, SPLIT_NEW, ROW_CHANGES[5])],
+    ids=["child, deleted in the target", "child, deleted in the source", "child, updated", "partition, updated", "partition, deleted", "split"])
+def test_a_resolution_neither_duplicates_nor_restores_a_row_without_a_key_that_has_moved(fork, base, source, target):
+    fork(without_keys(base)).change(source, target).blocked("changed_key", default_choice="source")
+
+
+@one_version
 def test_the_children_of_a_member_of_an_extension_are_related(fork):
     f = fork(INHERITANCE)
     for database in (f.target, f.source):
@@ -250,6 +314,56 @@ def test_the_children_of_a_member_of_an_extension_are_related(fork):
 @one_version
 def test_a_merge_of_one_partition_does_not_miss_its_copy(fork):
     fork(PARTITIONS).change(UPDATE, RELOAD, tables=["p1"]).blocked("missed_rows")
+
+
+@one_version
+@pytest.mark.parametrize("name", [*list(HALVES)[:1], *map(long_case, list(HALVES)[1:])])
+def test_a_merge_of_some_tables_stops_before_a_half_of_a_move_if_it_takes(fork, name):
+    base, source, table = HALVES[name]
+    f = fork(base).change(source, tables=[table])
+    assert f"public.{table}" in f.blocked("changed_key")["message"]
+
+
+@one_version
+@pytest.mark.parametrize("base, source, tables, rest", [
+    (PARTITIONS, ROW_CHANGES[0], ["p1"], "INSERT INTO t VALUES (50); UPDATE p2 SET c = 0; DELETE FROM s"),
+    long_case(PARTITIONS, NEW_KEY, ["t"], "DELETE FROM s"), long_case(PARTITIONS, NEW_KEY, ["p1", "p2"], "DELETE FROM s"),
+    long_case(PARTITIONS, UPDATE, ["p1"], "UPDATE t SET id = 50 WHERE id = 35"),
+    long_case(PARTITIONS, CREATE + NEW_ROW, ["p3"], ROW_CHANGES[0])], ids=["inserts", "root", "both halves", "update", "new partition"])
+def test_a_merge_of_some_tables_goes_on_if_no_row_has_moved_to_or_from_the_others(fork, base, source, tables, rest):
+    f = fork(base).change(source + rest, tables=tables)
+    expected = contents(f.target, source)
+    f.merge()
+    assert contents(f.target) == expected
+
+
+@pytest.mark.long
+@one_version
+def test_an_undo_of_one_partition_does_not_duplicate_a_row_that_has_left_it(fork):
+    f = fork(PARTITIONS)
+    f.target.sql(NEW_KEY)
+    f.diff(tables=["p1"], for_undo=True)  # The source is the earlier state.
+    assert "public.p2" in f.blocked("changed_key", undo=True)["message"]
+    f.merge(undo=True, accept=["changed_key"])
+    assert f.target.sql("SELECT id FROM t WHERE n = 10 ORDER BY 1") == [(1,), (50,)]
+
+
+@pytest.mark.long
+@one_version
+def test_a_repair_script_of_one_child_does_not_duplicate_a_row_that_has_left_it(fork):
+    f = fork(INHERITANCE)
+    f.target.sql(MOVE.format("p2"))
+    job = {"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")}
+    f.diff(tables=["p1"], for_undo=True, for_merge=False)
+    assert "public.p2" in finish_job(start_job(job))["error"]["message"]
+    f.diff(tables=["p1", "p2"], for_undo=True, for_merge=False)
+    run_job(job)
+
+
+@pytest.mark.long
+@one_version
+def test_a_merge_of_the_schema_of_one_partition_does_not_drop_the_only_copy_of_its_rows(fork):
+    fork(PARTITIONS).change(REPLACE, tables=["p1"]).blocked("changed_key", rows=False)
 
 
 @one_version
@@ -325,6 +439,16 @@ def test_a_merge_is_right_or_stops_if_one_side_has_changed_a_row_and_has(fork, n
     pairs = list(itertools.product([each for each in changes if contents(valid, each)], others))
     assert_none_is_wrong([try_merge(fork(base), *sides) for sides in sample(name, pairs + [pair[::-1] for pair in pairs])
                           if contents(valid, *sides) or contents(valid, *sides[::-1])])
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", TREE_CHANGES)
+def test_a_merge_is_right_or_stops_if_one_side_has_changed_constraints_and_the_other_has(fork, name):
+    base, tree_change = TREE_CHANGES[name]
+    cases = [sides for other in CONSTRAINT_CHANGES.values() for sides in ((tree_change, other), (other, tree_change))]
+    valid = fork(base + CHECKED).target
+    assert_none_is_wrong([try_merge(fork(base + CHECKED), *sides) for sides in sample(name, cases) if contents(valid, tree_change)])
 
 
 @pytest.mark.long

@@ -20,7 +20,7 @@ void add_changed_key(const MergeInput& input, const std::string& table, std::str
       input.is_undo ? "Compare the rows with 'helium diff'."
       : !input.migration.empty()
           ? "Merge without --with-rows, and write the other rows in the target yourself."
-          : "Find the row with 'helium diff'. If its key was changed, revert the other side's change of it, and repeat that after the merge.";
+          : "Find the row with 'helium diff'. If it has got another key or table, revert the other side's change of it, and repeat that after the merge.";
   add_risk(input, outcome, {.kind = "changed_key", .message = std::move(message), .hint = hint, .object = table});
 }
 
@@ -97,6 +97,25 @@ Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeI
                   "key or table, so the merge could duplicate the row or keep a deleted one",
                   name, source_has_inserted ? "source" : "target"),
       outcome);
+  return {};
+}
+
+// A missing row of a table without a key is a conflict. Its choices concern only that table and not a moved row, so
+// each of them could duplicate the row, lose it, or keep a deleted one.
+Status check_missing_rows_without_key(Session& session, BaseRows& base, const MergeInput& input,
+                                      const StagedTable& table, bool has_inserts_elsewhere, bool has_rows_elsewhere,
+                                      Outcome& outcome) {
+  const TableLayout& layout = table.layout();
+  if (has_inserts_elsewhere || (layout.is_partitioned && table.outcome().writes.inserted > 0)) {
+    add_moved_row(input, layout, "source", outcome);
+  } else if (has_rows_elsewhere) {
+    add_row_in_other_table(input, layout, outcome);
+  } else if (layout.is_partitioned) {
+    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, table.sql().target(), input.fork));
+    if (base.is_missed()) return {};
+    HELIUM_ASSIGN(const std::vector<Row> rows, session.query(table.sql().select_rows_where(is_new) + " LIMIT 1"));
+    if (!rows.empty()) add_row_in_other_table(input, layout, outcome);
+  }
   return {};
 }
 
@@ -270,20 +289,27 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
                           const std::list<StagedTable>& tables, Outcome& outcome) {
   const ForeignKeysByTable foreign_keys = merge.has_changes() ? group_foreign_keys(merge) : ForeignKeysByTable();
   const RelatedTables related(merge);
+  // A row that has reused a key is an update in the diff, but it may have come from another key or table.
+  const auto has_inserts = [](const StagedTable& table) {
+    return table.outcome().writes.inserted > 0 || table.has_replaced_rows();
+  };
   std::map<size_t, int> tables_with_inserts;  // by group
   for (const StagedTable& table : tables)
-    if (table.outcome().writes.inserted > 0) ++tables_with_inserts[related.group_of(table.changes().b->oid)];
+    if (has_inserts(table)) ++tables_with_inserts[related.group_of(table.changes().b->oid)];
   for (const StagedTable& table : tables) {
     const TableLayout& layout = table.layout();
     const WriteCounts& writes = table.outcome().writes;
-    if (!layout.has_key) continue;
     const uint32_t oid = table.changes().b->oid;
     const bool has_rows_elsewhere = related.has_rows_elsewhere(oid);
     const int inserting = tables_with_inserts[related.group_of(oid)];
+    const bool has_inserts_elsewhere = inserting > (has_inserts(table) ? 1 : 0);
+    if (table.missing_rows() > 0)
+      HELIUM_TRY(check_missing_rows_without_key(session, base, input, table, has_inserts_elsewhere, has_rows_elsewhere,
+                                                outcome));
+    if (!layout.has_key) continue;
     if (writes.deleted > 0)
       HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, inserting > 0, has_rows_elsewhere, outcome));
     if (writes.deleted > 0 && inserting > 0) {
-      const bool has_inserts_elsewhere = inserting > (writes.inserted > 0 ? 1 : 0);
       HELIUM_ASSIGN(const std::vector<Row> moved,
                     session.query(table.sql().find_change_of_moved_row(has_inserts_elsewhere)));
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
@@ -301,6 +327,25 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
                    outcome);
   }
   return {};
+}
+
+void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>& moves, Outcome& outcome) {
+  std::vector<std::string> pairs;
+  std::string object;
+  for (const PartialMove& move : moves) {
+    if (input.is_target_base || !(input.merges_rows || move.is_in_schema)) continue;
+    pairs.push_back(fmt::format("between {} and {}", move.selected, move.left_out));
+    object = move.selected;
+  }
+  if (pairs.empty()) return;
+  add_risk(input, outcome,
+           {.kind = "changed_key",
+            .message = fmt::format("rows may have moved {}, and the {} would change only one of those tables, so it "
+                                   "could lose or duplicate the rows",
+                                   list_briefly(pairs), input.is_undo ? "undo" : "merge"),
+            .hint = "Name both tables, or their partitioned table. 'helium diff' shows whether a row has moved.",
+            .object = object,
+            .causes = pairs});
 }
 
 void check_trees_of_migration(const MergeInput& input, const std::vector<std::string>& removed_children,

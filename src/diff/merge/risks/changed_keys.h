@@ -15,12 +15,22 @@
 
 namespace helium::diff::merge {
 
+// Rows may have moved between a selected table and one that the diff leaves out. The names are display names.
+struct PartialMove {
+  std::string selected, left_out;
+  bool is_in_schema = false;  // The selected table leaves its tree, which a merge without rows does too.
+};
+
 // These add risks of the kind "changed_key" to `outcome`.
 
-// The tables must not be decided yet. The result is incomplete if base.is_missed() afterwards.
-// Errors: those of the session and of the diff file.
+// The tables must be locked, also those without a key, and not decided yet. The result is incomplete if
+// base.is_missed() afterwards. Errors: those of the session and of the diff file.
 Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome);
+
+// A merge of only the selected table would take the delete of a moved row without its insert, or the reverse. It is
+// pure.
+void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>& moves, Outcome& outcome);
 
 // The rows are compared after the migration, when a table that it has removed from its parent is no longer related to
 // the others. `removed_children` are those of MigrationEffects. It is pure.

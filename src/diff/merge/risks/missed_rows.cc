@@ -62,7 +62,6 @@ std::string find_shared_addition(const schema::SchemaMerge& merge) {
 }  // namespace
 
 Status MissedRows::check(Outcome& outcome) {
-  if (input_.bug != MergeBug::kIgnoresDataMoves) check_table_trees(input_, summary_, merge_, outcome);
   if (!input_.migration.empty() && !input_.merges_rows) return {};
   if (!input_.merges_rows) {
     check_schema_without_rows(outcome);

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "diff/merge/risks/related_tables.h"
+#include "diff/schema/table_groups.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -31,11 +32,17 @@ struct Side {
   std::set<ObjectId> placed = schema::find_placed_tables(from_base);
 };
 
-// Finds the tables to which only `side` has given another place, in a tree whose columns `other` has changed.
+// Finds the tables to which only `side` has given another place, in a tree whose columns or constraints `other` has
+// changed.
 class TreeCheck {
  public:
   TreeCheck(const Side& side, const Side& other)
-      : side_(side), other_(other), own_index_(side.to_merged.a), merged_index_(side.to_merged.b) {}
+      : side_(side),
+        other_(other),
+        base_index_(side.from_base.a),
+        own_index_(side.to_merged.a),
+        other_index_(other.from_base.b),
+        merged_index_(side.to_merged.b) {}
 
   // Appends a text for each such table. The generated statements for a root reach the new partitions of the target,
   // except for those that change a default or a generation expression, or that drop NOT NULL.
@@ -60,6 +67,7 @@ class TreeCheck {
         // An attached table has old rows, which a statement that fills a new column has missed.
         if (changed.empty() && old != kNone && has_parent) changed = find_new_part(table, {Kind::kColumn});
       }
+      if (changed.empty() && old != kNone && !is_target) changed = find_changed_constraint(old);
       if (changed.empty()) continue;
       texts.push_back(fmt::format("{} {} {} while {} changed {}", side_.name,
                                   old == kNone ? "created"
@@ -70,6 +78,27 @@ class TreeCheck {
   }
 
  private:
+  // Takes a table of the base. If it has left its tree, it has copies of the checks and foreign keys of its former
+  // ancestors. The scripts give it those of the source, although it keeps the columns and indexes of the target.
+  std::string find_changed_constraint(ObjectId table) const {
+    const Comparison& changes = other_.from_base;
+    const std::vector<ObjectId> lost = schema::find_lost_ancestors(side_.from_base, table);
+    const auto is_copied = [](const schema::Object& part) {
+      return part.kind == Kind::kConstraint && !part.has_detail("unique") && !part.has_detail("no inherit");
+    };
+    for (const ObjectId ancestor : lost) {
+      for (const ObjectId id : base_index_.parts[ancestor]) {
+        if (is_copied(changes.a[id]) &&
+            (changes.matching.to_b[id] == kNone || changes.is_renamed(id) || !changes.changed_properties(id).empty()))
+          return changes.a.describe(id);
+      }
+      if (changes.matching.to_b[ancestor] == kNone) continue;
+      for (const ObjectId id : other_index_.parts[changes.matching.to_b[ancestor]])
+        if (is_copied(changes.b[id]) && changes.matching.to_a[id] == kNone) return changes.b.describe(id);
+    }
+    return "";
+  }
+
   // These take a table of the side, and return the description of what the merge changes in it, or an empty string.
   std::string find_new_part(ObjectId table, std::initializer_list<Kind> kinds) const {
     const auto& [own, merged, matching] = side_.to_merged;
@@ -125,23 +154,23 @@ class TreeCheck {
   }
 
   const Side &side_, &other_;
-  const schema::CatalogIndex own_index_, merged_index_;
+  const schema::CatalogIndex base_index_, own_index_, other_index_, merged_index_;
 };
 
-// Takes a table of the base that the target still has.
-bool has_lost_ancestor(const Comparison& target, ObjectId table) {
-  const std::vector<ObjectId> present = target.b.ancestors_of(target.matching.to_b[table]);
-  return std::ranges::any_of(target.a.ancestors_of(table), [&](ObjectId ancestor) {
-    return std::ranges::count(present, target.matching.to_b[ancestor]) == 0;
-  });
+// Returns true if a table has joined or left a tree, or was dropped.
+bool has_changed_tree(const Comparison& side) {
+  for (ObjectId id = 0; id < side.a.size(); ++id)
+    if (side.a[id].kind == Kind::kTable && side.matching.to_b[id] == kNone) return true;
+  return !schema::find_placed_tables(side).empty();
 }
 
-// The merge writes a changed row to its partitioned table. It writes directly to an inheritance child, and to a
-// partition that is selected without its root or to which the source has given other parents or bounds. If the target
-// has taken such a table out of its tree, the tree may have copies of its rows, and the change would reach only one of
-// the two.
-void find_rows_elsewhere(const Summary& summary, const schema::Selection& selection, const Side& source,
-                         const Side& target, std::vector<std::string>& texts) {
+// Finds the tables that the target has taken out of their tree, and whose rows the source has changed. The source's
+// statement may have named the table or its root, and the tree may have copies of the table's rows. But the change
+// would reach only one of the two: the merge writes to the partitioned table, or else directly to an inheritance child
+// or to a separate partition.
+void find_rows_elsewhere(const Summary& summary, const WrittenPartitions& partitions,
+                         const schema::Selection& selection, const Side& source, const Side& target,
+                         std::vector<std::string>& texts) {
   const auto& [base, now, matching] = target.from_base;
   std::map<uint32_t, const DiffTable*> changes_by_oid;
   for (const DiffTable& changes : summary.tables)
@@ -151,15 +180,22 @@ void find_rows_elsewhere(const Summary& summary, const schema::Selection& select
   };
   const std::set<uint32_t> separate = schema::find_separate_partitions(source.from_base, selection).a;
   for (ObjectId id = 0; id < base.size(); ++id) {
-    if (base[id].kind != Kind::kTable || matching.to_b[id] == kNone) continue;
+    const ObjectId in_source = source.from_base.matching.to_b[id];
+    if (base[id].kind != Kind::kTable || in_source == kNone ||
+        schema::find_lost_ancestors(target.from_base, id).empty())
+      continue;
+    const uint32_t oid = source.from_base.b[in_source].oid;
     const ObjectId root = base.root_of(id);
-    if (root == id || separate.contains(base[id].oid)) {
-      const DiffTable* const changes = changes_of(id);
-      if (changes && changes->inserted + changes->updated + changes->deleted > 0 &&
-          has_lost_ancestor(target.from_base, id))
-        texts.push_back(fmt::format("{} took {} out of its tree while {} changed its rows", target.name,
-                                    base.describe(id), source.name));
-    } else if (schema::has_left_its_tree(target.from_base, id) && changes_of(root) && changes_of(root)->deleted > 0) {
+    if (matching.to_b[id] == kNone) {
+      // An insert would go to another partition, and a delete may be one half of a move to another table.
+      if (partitions.inserted.contains(oid) || (changes_of(id) && changes_of(id)->deleted > 0))
+        texts.push_back(
+            fmt::format("{} dropped {} while {} changed its rows", target.name, base.describe(id), source.name));
+    } else if (changes_of(id) || partitions.inserted.contains(oid) || partitions.updated.contains(oid)) {
+      texts.push_back(fmt::format("{} took {} out of its tree while {} changed its rows", target.name,
+                                  base.describe(id), source.name));
+    } else if (!separate.contains(base[id].oid) && schema::has_left_its_tree(target.from_base, id) &&
+               changes_of(root) && changes_of(root)->deleted > 0) {
       texts.push_back(fmt::format("{} detached {} while {} deleted rows of {}", target.name, base.describe(id),
                                   source.name, base.describe(root)));
     }
@@ -185,13 +221,9 @@ void find_tables_dropped_by_both(const Summary& summary, const schema::SchemaMer
 
 }  // namespace
 
-void check_table_trees(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
-                       Outcome& outcome) {
-  const bool has_dropped_table =
-      std::ranges::any_of(summary.tables, [](const DiffTable& changes) { return !changes.b; });
-  if (!has_dropped_table && schema::find_placed_tables(merge.source()).empty() &&
-      schema::find_placed_tables(merge.target()).empty())
-    return;
+void check_table_trees(const MergeInput& input, const Summary& summary, const WrittenPartitions& partitions,
+                       const schema::SchemaMerge& merge, Outcome& outcome) {
+  if (!has_changed_tree(merge.source()) && !has_changed_tree(merge.target())) return;
   const Comparison source_to_merged = compare_source_with_merged(merge);
   const Side source{input.is_undo ? "the undo" : "the source", merge.source(), source_to_merged};
   const Side target{input.is_undo ? "a later migration" : "the target", merge.target(), merge.merged()};
@@ -209,7 +241,7 @@ void check_table_trees(const MergeInput& input, const Summary& summary, const sc
   report(of_columns, "that change may not reach all tables of the tree",
          "Pass the branch's SQL with --migration FILE, so that it runs on the target's own tables.");
   if (input.merges_rows) {
-    find_rows_elsewhere(summary, merge.selection(), source, target, of_rows);
+    find_rows_elsewhere(summary, partitions, merge.selection(), source, target, of_rows);
     find_tables_dropped_by_both(summary, merge, source, target, of_rows);
   }
   report(of_rows, "the target may keep those rows in another table",

@@ -13,10 +13,15 @@
 
 namespace helium::diff::merge {
 
-// Adds a risk of the kind "missed_rows" to `outcome` if one side has changed a tree and the other side its columns, or
-// if a table that has left its tree may keep a change of rows from reaching them.
-void check_table_trees(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge,
-                       Outcome& outcome);
+// The OIDs in the source of the partitions that have inserted or updated rows of a partitioned table of the diff.
+struct WrittenPartitions {
+  std::set<uint32_t> inserted, updated;
+};
+
+// Adds a risk of the kind "missed_rows" to `outcome` if one side has changed a tree and the other side its columns or
+// constraints, or if a table that has left its tree may keep a change of rows from reaching them.
+void check_table_trees(const MergeInput& input, const Summary& summary, const WrittenPartitions& partitions,
+                       const schema::SchemaMerge& merge, Outcome& outcome);
 
 // Returns the OIDs of the base's tables whose rows `changes` count as. That is the table itself, unless it is new or
 // dropped, and the ancestors of a partition or a new child. `source` compares the base with the source.

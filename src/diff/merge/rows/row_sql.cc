@@ -170,7 +170,7 @@ std::string RowSql::find_change_of_moved_row(bool has_inserts_elsewhere) const {
       differences.push_back(fmt::format("s.old_{} IS DISTINCT FROM {}", i, target_text(table_.columns[i])));
   }
   return fmt::format("SELECT FROM {0} s JOIN {1} t ON {2} WHERE s.op = 'd' AND ({3}) AND "
-                     "({4} OR s.old_hash IN (SELECT new_hash FROM {0} WHERE op = 'i')) LIMIT 1",
+                     "({4} OR s.old_hash IN (SELECT new_hash FROM {0} WHERE op = 'i' OR is_replaced)) LIMIT 1",
                      stage_, target(), keys_match(), join_or(differences, " OR ", "false"), has_inserts_elsewhere);
 }
 

@@ -282,17 +282,22 @@ Status StagedTable::decide_rows_with_key(ConflictLog& log, std::vector<Problem>&
   return {};
 }
 
+Status StagedTable::lock_rows_without_key() {
+  if (layout_.has_key || outcome_.writes.deleted == 0) return {};
+  HELIUM_TRY(session_.execute(sql_.find_rows_to_delete()));
+  HELIUM_ASSIGN(const Row missing, session_.query_one(sql_.count_missing_rows()));
+  missing_rows_ = missing.number(0);
+  if (missing_rows_ > 0) first_missing_id_ = missing.number(1);
+  return lock_again(outcome_.writes.deleted - missing_rows_);
+}
+
 // Without a key, nothing tells whether the target deleted a missing row or changed it. If both sides changed it, the
 // merge would leave two rows, so a person must decide.
 Status StagedTable::decide_rows_without_key(ConflictLog& log) {
-  if (outcome_.writes.deleted == 0) return {};
-  HELIUM_TRY(session_.execute(sql_.find_rows_to_delete()));
-  HELIUM_ASSIGN(const Row missing, session_.query_one(sql_.count_missing_rows()));
-  HELIUM_TRY(lock_again(outcome_.writes.deleted - missing.number(0)));
-  if (missing.number(0) == 0) return {};
-  HELIUM_ASSIGN(const RowVersions example, read_change(missing.number(1)));
+  if (missing_rows_ == 0) return {};
+  HELIUM_ASSIGN(const RowVersions example, read_change(first_missing_id_));
   const TableConflict conflict{.kind = "missing_rows",
-                               .count = missing.number(0),
+                               .count = missing_rows_,
                                .fingerprint = encode_copy_line(example.any()),
                                .example = example.base};
   HELIUM_ASSIGN(const std::optional<Resolution> resolution, log.add_conflict(layout_, conflict, outcome_));

@@ -38,6 +38,10 @@ class StagedTable {
   Status stage();
   // Returns the lock on the target's rows that decide() needs, if it needs one.
   std::optional<Lock> row_lock();
+  // If the table has no key, this finds and locks the rows to delete. It must precede decide().
+  // Errors: also kTimeout if another transaction changed them meanwhile.
+  Status lock_rows_without_key();
+  int64_t missing_rows() const { return missing_rows_; }  // the number of those that it has not found
   // Compares the changes with the target's rows. Afterwards the stage has what must be written. A resolution that is
   // not valid is added to `problems`. Errors: also kTimeout if another transaction changed rows that were not yet
   // locked.
@@ -80,7 +84,7 @@ class StagedTable {
   std::vector<bool> is_updated_;
   std::vector<size_t> dropped_positions_;       // in DiffTable::columns
   std::map<std::string, int64_t> lost_values_;  // how many values the source wrote to each of those columns
-  int64_t locked_rows_ = 0;
+  int64_t locked_rows_ = 0, missing_rows_ = 0, first_missing_id_ = 0;
   size_t longest_line_bytes_ = 1;
   bool has_repeated_key_ = false, has_replaced_rows_ = false;
 };

@@ -192,6 +192,15 @@ class ScriptWriter {
       return fail(ErrorCode::kInvalid,
                   "the script would also change the columns of " + comparison_.a.full_name(children[0]),
                   "Name that table too.");
+    HELIUM_ASSIGN(const bool has_partial_move, has_document("partial_moves"));
+    if (has_partial_move) {
+      HELIUM_ASSIGN(const nlohmann::json moves, reader_.document("partial_moves"));
+      return fail(
+          ErrorCode::kInvalid,
+          fmt::format("rows may have moved between {} and {}, so the script could lose or duplicate them",
+                      moves.at(0).at("selected").get<std::string>(), moves.at(0).at("left_out").get<std::string>()),
+          "Name both tables.");
+    }
     for (const ObjectId id : find_missing_dependents(comparison_, selection))
       notes_ += comment_line("Not restored, although it was dropped with the tables: " + comparison_.b.full_name(id));
     return {};
