@@ -47,6 +47,7 @@ class RowComparison {
   Status run(const Plan& plan) {
     for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute(kScanSettings));
     table_count_ = plan.tables.size();
+    for (const TablePlan& other : plan.left_out) partial_groups_.insert(other.group);
     std::vector<MoveHalves> halves;
     for (const TablePlan& table : plan.tables) {
       HELIUM_TRY(compare_table(table, false));
@@ -93,7 +94,7 @@ class RowComparison {
     }
     HELIUM_ASSIGN(const OtherRows others, find_other_rows(in_a, in_b, std::exchange(updates_, {})));
     if (!others.ids.empty()) halves_ = {true, true};
-    if (is_left_out) return {};
+    if (is_left_out || !is_for_merge_) return {};
     for (int64_t id : others.ids) {
       if (id < 0) {
         HELIUM_ASSIGN(const std::string line, pairing.read_line(std::exchange(id, writer_.next_row_id())));
@@ -108,6 +109,9 @@ class RowComparison {
   // Sets `halves_`. A table that is left out does not appear in the diff file.
   Status compare_table(const TablePlan& plan, bool is_left_out) {
     halves_ = {.loses_rows = plan.leaves_its_tree && plan.table.b};
+    // The plan has nothing to read for an unlogged table, which can have gained or lost any row.
+    const bool is_unread = (plan.table.a && plan.a.all_rows.empty()) || (plan.table.b && plan.b.all_rows.empty());
+    if (is_left_out && is_unread && !plan.table.is_partitioned) halves_ = {true, true};
     Status compared = compare_leaves(plan, is_left_out);
     if (compared) return {};
     return fail(std::move(compared).error().context("compare " + plan.table.relation().display_name()));
@@ -143,9 +147,10 @@ class RowComparison {
                       fmt::format("comparing {}{}", name, rows == 0 ? "" : fmt::format(": {} {}", rows, activity)),
                       tables_done_, table_count_);
     };
-    const bool is_merged_in_place = is_for_merge_ && plan.table.a && plan.table.b;
-    const bool follows_rows = is_merged_in_place && !plan.table.key.empty();
-    const bool notes_partitions = is_merged_in_place && plan.table.is_partitioned && !is_left_out;
+    const bool is_in_both = plan.table.a && plan.table.b;
+    const bool follows_rows =
+        is_in_both && !plan.table.key.empty() && (is_for_merge_ || partial_groups_.contains(plan.group));
+    const bool notes_partitions = is_in_both && is_for_merge_ && plan.table.is_partitioned && !is_left_out;
     const TableReader::Context context{
         .a = a_,
         .b = b_,
@@ -239,6 +244,7 @@ class RowComparison {
   std::vector<TuplePair> updates_;
   std::vector<std::pair<int64_t, int64_t>> replaced_rows_;  // the first id and the end of each range
   std::set<uint32_t> inserted_into_, updated_in_;           // the OIDs of partitions in B
+  std::set<size_t> partial_groups_;                         // the groups that have a table that is left out
   MoveHalves halves_;                                       // of the table that was compared last
   size_t table_count_ = 0, tables_done_ = 0, locked_relations_ = 0;
 };

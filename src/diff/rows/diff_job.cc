@@ -60,6 +60,13 @@ Status check_unambiguous(const std::vector<std::string>& names, const StateFacts
   return {};
 }
 
+std::set<uint32_t> list_selected_tables(const schema::Catalog& catalog, const std::vector<bool>& is_selected) {
+  std::set<uint32_t> oids;
+  for (schema::ObjectId id = 0; id < catalog.size(); ++id)
+    if (catalog[id].kind == schema::Kind::kTable && is_selected[id]) oids.insert(catalog[id].oid);
+  return oids;
+}
+
 }  // namespace
 
 Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
@@ -101,6 +108,8 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     for (const StateFacts* state : {&facts_a, &facts_b}) HELIUM_TRY(check_unambiguous(scope.tables, *state));
   }
   const schema::Selection selection = select_tables(schemas, scope);
+  input.selected_in_a = list_selected_tables(schemas.a, selection.a);
+  input.selected_in_b = list_selected_tables(schemas.b, selection.b);
   if (scope.is_merge) {
     const schema::SeparatePartitions separate = find_separate_partitions(schemas, selection);
     input.separate_in_a = separate.a;
@@ -108,7 +117,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   }
   HELIUM_ASSIGN(Plan plan, make_plan(input));
   if (scope.is_merge && reads_rows) HELIUM_TRY(examine_other_contents(*a, *b, input, plan));
-  if (scope.is_merge || scope.is_undo) HELIUM_TRY(add_left_out_tables(schemas, selection, input, plan));
+  if (scope.is_merge || scope.is_undo) HELIUM_TRY(add_left_out_tables(schemas, input, plan));
 
   const auto write_file = [&](const std::filesystem::path& path) -> Result<nlohmann::json> {
     HELIUM_ASSIGN(const auto writer, DiffWriter::create(path, job.value("max_file_bytes", uint64_t{0})));

@@ -5,13 +5,12 @@
 
 #include "common/base/result.h"
 #include "diff/rows/plan.h"
-#include "diff/schema/selection.h"
+#include "diff/schema/matching.h"
 
 namespace helium::diff::rows {
 
 // Sets Plan::left_out, and the members `group` and `leaves_its_tree` of all tables. `plan` is that of `input`.
 // Errors: those of make_plan().
-Status add_left_out_tables(const schema::Comparison& schemas, const schema::Selection& selection, PlanInput input,
-                           Plan& plan);
+Status add_left_out_tables(const schema::Comparison& schemas, PlanInput input, Plan& plan);
 
 }  // namespace helium::diff::rows

@@ -111,10 +111,12 @@ class Planner {
     return found == partners_.end() ? nullptr : found->second;
   }
 
-  // Returns whether a filter names the relation, one of its partitions or one of its parents, and notes which do.
+  // Returns whether the relation is selected, or a filter names it, one of its partitions or one of its parents. It
+  // notes which filters do.
   bool is_named(const StateFacts& state, const RelationFacts* relation) {
     if (relation == nullptr) return false;
-    bool is_found = filters_.empty();
+    const std::set<uint32_t>& selected = &state == &input_.a ? input_.selected_in_a : input_.selected_in_b;
+    bool is_found = filters_.empty() || selected.contains(relation->name.oid);
     const auto check = [&](const RelationFacts& each) {
       for (size_t i = 0; i < filters_.size(); ++i) {
         if (filters_[i].selects(each.name)) is_filter_used_[i] = is_found = true;

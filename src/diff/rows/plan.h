@@ -29,6 +29,9 @@ struct PlanInput {
   const ChangedFiles& changes;
   std::vector<RelationMatch> matches;  // The members of extensions are added by name.
   std::vector<std::string> table_filters;
+  // The OIDs of the tables whose schema the filters select, in each state. Their rows are compared even if no filter
+  // names them or an ancestor, as after a rename of the root or a detachment.
+  std::set<uint32_t> selected_in_a, selected_in_b;
   // The OIDs of the partitions that count as tables of their own instead of parts of their root, in each state.
   std::set<uint32_t> separate_in_a, separate_in_b;
   RowsBug planted_bug = RowsBug::kNone;

@@ -14,7 +14,9 @@ constexpr const char* kRelationsQuery = R"(
   SELECT c.oid, n.nspname, c.relname, c.relkind, c.relpersistence = 'u', c.relam = 2, c.reltablespace, c.relfilenode,
          c.relnatts,
          (SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition AND NOT inhdetachpending),
-         EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e' OFFSET 0)
+         EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e' OFFSET 0),
+         EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid OFFSET 0) OR
+           EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid OFFSET 0)
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p', 'f', 'm', 'S') AND c.relpersistence <> 't'
     AND n.nspname NOT IN ('helium', 'pg_catalog', 'information_schema')
@@ -95,6 +97,7 @@ class FactsReader {
           .is_unlogged = row.boolean(4),
           .is_heap = row.boolean(5),
           .is_in_extension = row.boolean(10),
+          .is_in_tree = row.boolean(11),
           .file = {row.oid(6) != 0 ? row.oid(6) : database.oid(1), facts_.database, row.oid(7)},
           .column_count = static_cast<int>(row.number(8)),
           .parent = row.oid(9)};

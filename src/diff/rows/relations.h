@@ -43,6 +43,7 @@ struct RelationFacts {
   bool is_unlogged = false;
   bool is_heap = true;
   bool is_in_extension = false;
+  bool is_in_tree = false;  // It has a parent or a child, through partitioning or inheritance.
   FileId file;
   int column_count = 0;              // relnatts, which includes the dropped columns
   uint32_t parent = 0;               // the partitioned table, if this is a partition

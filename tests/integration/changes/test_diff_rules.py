@@ -221,7 +221,7 @@ def test_filters_select_tables_by_either_name(states):
     def names(*tables):
         return set(diff(states.left, states.right, tables=tables).rows)
     assert names("renamed") == names("PUBLIC.New_Name") == {("public.renamed", "public.new_name")}
-    assert names("low", '"twins"') == {("public.parted",) * 2, ("public.twins",) * 2}
+    assert names("low", '"twins"') == {("public.parted",) * 2, ("public.spare", None), ("public.twins",) * 2}
     assert diff(states.left, states.right, tables=["twins"]).summary["sequences"] == []
     assert len(diff(states.left, states.right, tables=["toasted"]).summary["sequences"]) == 1
     with pytest.raises(JobError, match="neither state has a table 'other.twins'"):

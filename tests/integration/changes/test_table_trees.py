@@ -7,10 +7,12 @@ import contextlib
 import itertools
 import os
 import random
+import subprocess
 
 import psycopg
 import pytest
 
+from harness.cluster import PG_DISTRIB_DIR
 from merge_support import finish_job, fork, merge_server, run_job, start_job  # noqa: F401 (fixtures)
 from schema_support import ScriptError, schema_server, states  # noqa: F401 (fixtures)
 
@@ -263,6 +265,18 @@ HALVES = {
     "the copy of a released child": (INHERITANCE, TREE_CHANGES["a released child that is copied"][1], "p2"),
     "a partition that reuses the key": (PARTITIONS, NEW_KEY + "INSERT INTO t VALUES (1)", "p1"),
     "a row whose old key is reused": (PARTITIONS, NEW_KEY + "INSERT INTO t VALUES (1)", "p2"),
+    "a row that enters an unlogged partition": (PARTITIONS + "ALTER TABLE p2 SET UNLOGGED", NEW_KEY, "p1"),
+}
+RENAME = "ALTER TABLE t RENAME TO u;"
+# The base, the statements of the source, and a name that no state gives to an ancestor of one of the changed partitions.
+UNNAMED_PARTITIONS = {
+    "a partition that is split off before a rename": (PARTITIONS, SPLIT_NEW + RENAME, "t"),
+    "a partition that is replaced before a rename": (PARTITIONS, REPLACE + RENAME, "u"),
+    "a new partition of a table that changes its schema": (PARTITIONS + "CREATE SCHEMA other",
+                                                           CREATE + NEW_ROW + "ALTER TABLE t SET SCHEMA other", "public.t"),
+    "a new partition of a detached subtree": (PARTITIONS + TREE_CHANGES["a new subtree"][1], """ALTER TABLE t DETACH PARTITION m;
+        CREATE TABLE p4 PARTITION OF m FOR VALUES FROM (25) TO (26); UPDATE m SET id = 25""", "t"),
+    "a partition that is detached below a new root": (PARTITIONS, NEW_ROOT + DETACH + "UPDATE p1 SET c = 7", "top"),
 }
 # The base, the statements, and the outcome.
 SCRIPTS = {
@@ -348,11 +362,63 @@ def test_an_undo_of_one_partition_does_not_duplicate_a_row_that_has_left_it(fork
     assert f.target.sql("SELECT id FROM t WHERE n = 10 ORDER BY 1") == [(1,), (50,)]
 
 
+@one_version
+@pytest.mark.parametrize("name", [*list(UNNAMED_PARTITIONS)[:1], *map(long_case, list(UNNAMED_PARTITIONS)[1:])])
+def test_a_merge_of_a_partitioned_table_has_the_rows_of(fork, name):
+    base, source, table = UNNAMED_PARTITIONS[name]
+    f = fork(base)
+    expected = contents(f.target, source)
+    f.change(source, tables=[table]).merge()
+    assert contents(f.target) == expected
+
+
 @pytest.mark.long
 @one_version
-def test_a_repair_script_of_one_child_does_not_duplicate_a_row_that_has_left_it(fork):
+def test_an_undo_of_a_renamed_table_restores_the_rows_of_a_dropped_partition(fork):
+    f = fork(PARTITIONS)
+    f.target.sql("DROP TABLE p1;" + RENAME)
+    f.diff(tables=["u"], for_undo=True)
+    f.merge(undo=True)
+    assert contents(f.target) == contents(f.source)
+
+
+@one_version
+@pytest.mark.parametrize("base, mistake", [(without_keys(PARTITIONS), DETACH), long_case(PARTITIONS, DETACH), long_case(PARTITIONS, ATTACH),
+                                           long_case(without_keys(PARTITIONS), RELOAD)], ids=["detach", "detach with a key", "attach", "reload"])
+def test_a_repair_script_of_a_partitioned_table_has_the_rows_of_a_table_that_has_joined_or_left_it(fork, base, mistake):
+    f = fork(base)
+    f.target.sql(mistake)
+    f.diff(tables=["t"], for_undo=True, for_merge=False)
+    script = f.directory / "repair.sql"
+    run_job({"job": "sql", "diff_file": str(f.diff_file), "output": str(script)})
+    subprocess.run([PG_DISTRIB_DIR / "v17" / "bin" / "psql", "-qX", "-v", "ON_ERROR_STOP=1", "-f", script, f.target.dsn], check=True)
+    assert contents(f.target) == contents(f.source)
+
+
+@pytest.mark.long
+@one_version
+def test_a_repair_script_of_one_child_reverts_an_update_while_another_child_has_gained_rows(fork):
     f = fork(INHERITANCE)
-    f.target.sql(MOVE.format("p2"))
+    f.target.sql(UPDATE + "INSERT INTO p2 VALUES (50)")
+    assert [table["updated"] for table in f.diff(tables=["p1"], for_undo=True, for_merge=False)["tables"]] == [1]
+    run_job({"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")})
+
+
+@one_version
+def test_the_members_of_an_extension_are_not_related_without_a_tree(fork):
+    f = fork(PARTITIONS)
+    for database in (f.target, f.source):
+        with psycopg.connect(f"{database.dsn} user={database.server.user}", autocommit=True) as superuser:
+            superuser.execute("ALTER EXTENSION plpgsql ADD TABLE s; ALTER EXTENSION plpgsql ADD TABLE empty")
+    f.change("DELETE FROM s; INSERT INTO empty VALUES (1)", tables=["s"]).merge()
+    assert f.target.sql("TABLE s UNION ALL TABLE empty") == []
+
+
+@one_version
+@pytest.mark.parametrize("later", ["INSERT INTO p1 VALUES (1)", long_case("")], ids=["its key is reused", "its key is free"])
+def test_a_repair_script_of_one_child_does_not_duplicate_a_row_that_has_left_it(fork, later):
+    f = fork(INHERITANCE)
+    f.target.sql(MOVE.format("p2") + later)
     job = {"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")}
     f.diff(tables=["p1"], for_undo=True, for_merge=False)
     assert "public.p2" in finish_job(start_job(job))["error"]["message"]
