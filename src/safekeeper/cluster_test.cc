@@ -21,7 +21,6 @@ namespace {
 
 using namespace std::chrono_literals;
 using test::Cluster;
-using test::eventually;
 using test::kStart;
 using test::WalGenerator;
 using walclient::WalFeed;

@@ -42,7 +42,7 @@ class Process {
     posix_spawn_file_actions_addopen(&actions, 2, (dir / "log").c_str(), O_WRONLY | O_CREAT | O_APPEND, 0644);
     CHECK(posix_spawn(&pid_, argv[0], &actions, nullptr, argv.data(), environ) == 0);
     posix_spawn_file_actions_destroy(&actions);
-    CHECK(test::eventually([&] { return !get("/v1/status").empty(); }, std::chrono::seconds(60)));
+    CHECK(eventually([&] { return !get("/v1/status").empty(); }, std::chrono::seconds(60)));
     started_in = seconds_since(begin);
   }
   ~Process() { end(SIGKILL); }
@@ -132,7 +132,7 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
     EXPECT_EQ(process.metric("safekeeper_timelines"), kTimelines);
     EXPECT_EQ(process.metric("safekeeper_recoveries_total"), 0) << "startup must not read the WAL of idle timelines";
     EXPECT_FALSE(process.get("/v1/timeline").empty());
-    EXPECT_TRUE(test::eventually(
+    EXPECT_TRUE(eventually(
         [&] { return process.metric("safekeeper_timelines_by_residency{residency=\"evicted\"}") == kTimelines; },
         std::chrono::seconds(60)))
         << "timelines that were only closed must be evicted too";

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "common/base/ids.h"
+#include "common/base/testing/eventually.h"
 #include "common/base/testing/source_dir.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
@@ -103,16 +104,6 @@ inline uint16_t free_port() {
       return port;
     ::close(reservation);
   }
-}
-
-template <typename Condition>
-bool eventually(Condition condition, std::chrono::milliseconds timeout = std::chrono::seconds(10)) {
-  const auto deadline = std::chrono::steady_clock::now() + timeout;
-  while (!condition()) {
-    if (std::chrono::steady_clock::now() > deadline) return false;
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));
-  }
-  return true;
 }
 
 #ifdef HELIUM_SAFEKEEPER

@@ -1,6 +1,7 @@
 // Goal: the proposer's threads deliver exactly the appended WAL to every safekeeper, whatever the timing.
 // Method: minimal fake safekeepers run in this process, over real sockets. Each can read slowly or drop its connection.
 
+#include "common/base/testing/eventually.h"
 #include "common/walclient/wal_proposer.h"
 
 #include <gtest/gtest.h>
@@ -38,15 +39,6 @@ using namespace std::chrono_literals;
 const Lsn kEnd(0x1000100);  // The end of the timeline's WAL before the test.
 const wire::Membership kMembership{1, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {}, {}};
 const TenantTimelineId kTimeline{random_id<TenantId>(), random_id<TimelineId>()};
-
-template <typename Condition>
-bool eventually(Condition condition) {
-  for (int i = 0; i < 2000; ++i) {
-    if (condition()) return true;
-    std::this_thread::sleep_for(5ms);
-  }
-  return false;
-}
 
 // Grants every vote for a higher term, keeps all WAL in memory, and acknowledges at once.
 class FakeSafekeeper {

@@ -8,6 +8,7 @@
 #include <list>
 #include <thread>
 
+#include "common/base/testing/eventually.h"
 #include "common/base/testing/sanitized.h"
 #include "pageserver/layer/testing/fault_disk.h"
 #include "pageserver/layer/remote/fsck.h"
@@ -59,10 +60,6 @@ class StoreJobs : public ::testing::Test {
   ::testing::AssertionResult reads(size_t i) const {
     const Result<model::Database> read = reader_->read_all(wal_[i].lsn);
     return read ? ::testing::AssertionResult(*read == wal_[i].after) : is_ok(read);
-  }
-  static bool eventually(const std::function<bool()>& condition) {
-    for (int i = 0; i < 12'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
-    return condition();
   }
   std::shared_ptr<TimelineStore> branch(uint8_t id) {
     auto created = *tenant_->create({TimelineId{{id}}, wal_[written_].lsn, store_, wal_[written_].lsn});

@@ -12,6 +12,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/base/testing/eventually.h"
 #include "common/base/threads/thread.h"
 #include "common/io/accept_backoff.h"
 #include "common/io/durable_file.h"
@@ -267,10 +268,6 @@ size_t threads_of_this_process() {
 }
 
 TEST_F(PageService, AnIdleTimelineHasNoThreadsAndGetsThemBack) {
-  const auto becomes = [](auto condition) {
-    for (int i = 0; i < 600 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(100));
-    return condition();
-  };
   std::this_thread::sleep_for(std::chrono::seconds(3));  // Let the threads of SetUp's flush exit.
   const size_t idle = threads_of_this_process();
   for (int round = 0; round < 2; ++round) {
@@ -278,8 +275,8 @@ TEST_F(PageService, AnIdleTimelineHasNoThreadsAndGetsThemBack) {
     ASSERT_TRUE(timeline_->checkpoint().has_value())
         << "the checkpoint must succeed, by starting a flush thread on demand";
     tenants_->hint_source(id_.tenant, id_.timeline, {"127.0.0.1", 1}, Lsn::max());  // Nothing listens on that port.
-    EXPECT_TRUE(becomes([&] { return threads_of_this_process() > idle; }));
-    EXPECT_TRUE(becomes([&] { return threads_of_this_process() == idle; }));
+    EXPECT_TRUE(eventually([&] { return threads_of_this_process() > idle; }));
+    EXPECT_TRUE(eventually([&] { return threads_of_this_process() == idle; }));
   }
 }
 

@@ -7,22 +7,13 @@
 #include <memory>
 #include <thread>
 
+#include "common/base/testing/eventually.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/read/lsn_waiters.h"
 #include "common/walclient/pg_socket.h"
 #include "common/wire/pgwire.h"
 
 namespace helium::pageserver {
-
-// Polls for up to a minute. Returns whether the condition became true.
-template <typename Condition>
-bool eventually(Condition condition) {
-  for (int i = 0; i < 6000; ++i) {
-    if (condition()) return true;
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  }
-  return false;
-}
 
 // Streams the WAL that set_wal() gave it to any client, and reports all of it as committed. After set_silent(true), it
 // sends neither WAL nor keepalives.

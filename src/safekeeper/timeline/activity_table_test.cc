@@ -222,7 +222,7 @@ TEST_F(IdleTimelines, DormantTimelineIsUploadedAgainIfTheStoreLosesItsWal) {
   backup.renew_marker();
   ASSERT_TRUE(backup.has_backlog(timeline->id()));
   EXPECT_EQ(safekeeper_->run_housekeeping(), 1u);
-  EXPECT_TRUE(test::eventually([&] { return !backup.has_backlog(timeline->id()); }, std::chrono::seconds(60)));
+  EXPECT_TRUE(eventually([&] { return !backup.has_backlog(timeline->id()); }, std::chrono::seconds(60)));
   EXPECT_EQ(visits_after_an_hour(), 0u);
 }
 

@@ -562,7 +562,7 @@ TEST(TimelineBackup, SegmentsAreSentAtOnceAndNothingPassesOneThatFailed) {
   fixture.store->before = [&](MemoryStore::Operation operation, std::string_view key) -> Status {
     if (operation != MemoryStore::Operation::kPut) return {};
     ++puts;
-    EXPECT_TRUE(test::eventually([&] { return puts >= kSegmentUploadWindow; }, std::chrono::seconds(60)));
+    EXPECT_TRUE(eventually([&] { return puts >= kSegmentUploadWindow; }, std::chrono::seconds(60)));
     return key == dir.segment_key(failing) ? fail(ErrorCode::kUnavailable, "the request failed") : Status();
   };
   EXPECT_FALSE(fixture.back_up());

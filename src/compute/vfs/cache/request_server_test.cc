@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "common/base/testing/eventually.h"
 #include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/read_streams.h"
 #include "compute/vfs/testing/preload_fixture.h"
@@ -120,11 +121,6 @@ class ColdReads : public Preload {
     const std::vector<DirectorySource::Responder> responses = std::exchange(held_, {});
     lock.unlock();
     for (const auto& respond : responses) respond();
-  }
-  static bool eventually(const std::function<bool()>& condition) {
-    for (int i = 0; i < 30'000; ++i, usleep(1000))
-      if (condition()) return true;
-    return false;
   }
   static void read(Program& p, const std::string& fd, int from, int to) {
     for (int i = from; i < to; ++i)
