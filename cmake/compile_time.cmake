@@ -55,8 +55,8 @@ if(CMAKE_CXX_FLAGS MATCHES "sanitize=address,undefined")  # ccache 4.7 knows onl
   add_compile_options(-fsanitize-blacklist=unchecked_headers.txt)
 endif()
 
-# Packages compile everything with -O2. Other builds save more than half of the compile time on code whose speed does not
-# matter, and almost half on code that spends its time in system calls.
+# Packages compile everything with -O2. To save compile time, other builds do not optimize code whose speed does not
+# matter, and only lightly optimize code that spends its time in system calls.
 if(NOT HELIUM_OPTIMIZE_ALL)
   set(HELIUM_UNOPTIMIZED -O0)
   if(HELIUM_UNIT_ONLY AND CMAKE_CXX_COMPILER_ID STREQUAL Clang)

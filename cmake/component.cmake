@@ -67,7 +67,8 @@ function(add_component name)
   endif()
   use_precompiled_header(${name} ${ARG_PRECOMPILED})
 
-  # Only the sanitizer builds have the components of a group as separate libraries, so they check those.
+  # A build checks the dependencies of a group's components only if it keeps them apart, as the sanitizer builds do. Builds
+  # without sanitizers check those of all other components.
   if((HELIUM_GROUP AND NOT TARGET "${HELIUM_GROUP}") OR (NOT HELIUM_GROUP AND NOT HELIUM_UNIT_ONLY))
     add_executable(${name}_link ${PROJECT_SOURCE_DIR}/cmake/empty_main.cc)
     target_link_libraries(${name}_link PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${name}> failpoints_disabled)
@@ -128,7 +129,7 @@ function(add_component_group HELIUM_GROUP)
   use_precompiled_header(${HELIUM_GROUP} ${ARG_PRECOMPILED})
 endfunction()
 
-# Gives sources of a component to the current group. The component's own library then leads to that of the group.
+# Gives sources of a component to the current group. Whatever links the component then also links the group's library.
 function(join_group component)
   list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
   set_property(TARGET ${HELIUM_GROUP} APPEND PROPERTY SOURCES_OF_COMPONENTS ${ARGN})
@@ -139,8 +140,8 @@ endfunction()
 
 # add_daemon(safekeeper main.cc [UNOPTIMIZED | PREFER base] DEPS safekeeper http) builds a program that users run. Its source
 # file gets the macro HELIUM_VERSION, which it prints for --version. The program is linked twice: NAME_bin in bin/ obeys
-# failpoints, and NAME_installed, which "cmake --install" and the packages take, does not. A program with both kinds of
-# components lists the optimized ones after PREFER.
+# failpoints, and NAME_installed, which "cmake --install" and the packages take, does not. PREFER lists the optimized libraries
+# whose copies of templates the program must use, if it also has UNOPTIMIZED components.
 function(add_daemon program source)
   cmake_parse_arguments(PARSE_ARGV 2 ARG "UNOPTIMIZED" "" "DEPS;LIBS;PREFER")
   if(ARG_UNOPTIMIZED)
