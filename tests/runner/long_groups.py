@@ -24,6 +24,7 @@ PATTERNS = {
     "diffs": r"changes/test_(diff|random_diffs|row_history|mask)",
     "large-schema": r"changes/test_large_schema",
     "schemas": r"changes/test_schema",
+    "table-trees": r"changes/test_table_trees",
     "merges": r"integration/changes/",
     "upgrades": r"control/test_(upgrade|postgres_builds|cluster_restore)|test_saved_clusters",
     "control": r"integration/control/",
