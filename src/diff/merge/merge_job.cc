@@ -657,7 +657,8 @@ Result<MergeJob> read_merge_job(const nlohmann::json& fields) {
   }
   HELIUM_ASSIGN(const nlohmann::json moves, read_optional_document(job.diff, "partial_moves"));
   for (const nlohmann::json& move : moves)
-    job.partial_moves.push_back({move.at("selected"), move.at("left_out"), move.at("is_in_schema")});
+    job.partial_moves.push_back(
+        {move.at("selected"), move.at("left_out"), move.at("is_in_schema"), move.at("is_unread")});
   return job;
 }
 

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <set>
@@ -48,6 +49,7 @@ class RowComparison {
     for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute(kScanSettings));
     table_count_ = plan.tables.size();
     for (const TablePlan& other : plan.left_out) partial_groups_.insert(other.group);
+    for (const UnreadTable& other : plan.unread) partial_groups_.insert(other.group);
     std::vector<MoveHalves> halves;
     for (const TablePlan& table : plan.tables) {
       HELIUM_TRY(compare_table(table, false));
@@ -66,21 +68,31 @@ class RowComparison {
   // A move can change all values of a row, so any lost row may be any gained one. `halves` are those of Plan::tables.
   // This reads a table that is left out only if a selected table of its group has gained or lost rows.
   Status find_partial_moves(const Plan& plan, const std::vector<MoveHalves>& halves) {
+    std::map<size_t, std::vector<size_t>> changed;  // the positions of those tables, by group
+    for (size_t i = 0; i < halves.size(); ++i)
+      if (halves[i].gains_rows || halves[i].loses_rows) changed[plan.tables[i].group].push_back(i);
     nlohmann::json moves = nlohmann::json::array();
-    for (const TablePlan& other : plan.left_out) {
-      bool is_compared = false, is_in_schema = false;
-      const TablePlan* found = nullptr;
-      for (size_t i = 0; i < plan.tables.size() && !is_in_schema; ++i) {
-        if (plan.tables[i].group != other.group || !(halves[i].gains_rows || halves[i].loses_rows)) continue;
-        if (!std::exchange(is_compared, true)) HELIUM_TRY(compare_table(other, true));
-        const bool may_have_left = halves[i].loses_rows && halves_.gains_rows;
-        if (may_have_left || (halves[i].gains_rows && halves_.loses_rows)) found = &plan.tables[i];
+    const auto add_move = [&](const std::string& other, size_t group, MoveHalves of_other, bool is_unread) {
+      bool is_in_schema = false;
+      std::string found;
+      for (const size_t i : changed[group]) {
+        const std::string name = plan.tables[i].table.relation().display_name();
+        if (is_unread && name == other) continue;
+        const bool may_have_left = halves[i].loses_rows && of_other.gains_rows;
+        if (may_have_left || (halves[i].gains_rows && of_other.loses_rows)) found = name;
         is_in_schema = may_have_left && plan.tables[i].leaves_its_tree;
+        if (is_in_schema) break;
       }
-      if (found == nullptr) continue;
-      moves.push_back({{"selected", found->table.relation().display_name()},
-                       {"left_out", other.table.relation().display_name()},
-                       {"is_in_schema", is_in_schema}});
+      if (found.empty()) return;
+      moves.push_back(
+          {{"selected", found}, {"left_out", other}, {"is_in_schema", is_in_schema}, {"is_unread", is_unread}});
+    };
+    for (const UnreadTable& other : plan.unread)
+      add_move(other.name, other.group, {.gains_rows = true, .loses_rows = other.may_lose_rows}, true);
+    for (const TablePlan& other : plan.left_out) {
+      if (changed[other.group].empty()) continue;
+      HELIUM_TRY(compare_table(other, true));
+      add_move(other.table.relation().display_name(), other.group, halves_, false);
     }
     return moves.empty() ? Status() : writer_.put_document("partial_moves", moves);
   }
@@ -109,9 +121,6 @@ class RowComparison {
   // Sets `halves_`. A table that is left out does not appear in the diff file.
   Status compare_table(const TablePlan& plan, bool is_left_out) {
     halves_ = {.loses_rows = plan.leaves_its_tree && plan.table.b};
-    // The plan has nothing to read for an unlogged table, which can have gained or lost any row.
-    const bool is_unread = (plan.table.a && plan.a.all_rows.empty()) || (plan.table.b && plan.b.all_rows.empty());
-    if (is_left_out && is_unread && !plan.table.is_partitioned) halves_ = {true, true};
     Status compared = compare_leaves(plan, is_left_out);
     if (compared) return {};
     return fail(std::move(compared).error().context("compare " + plan.table.relation().display_name()));

@@ -117,7 +117,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   }
   HELIUM_ASSIGN(Plan plan, make_plan(input));
   if (scope.is_merge && reads_rows) HELIUM_TRY(examine_other_contents(*a, *b, input, plan));
-  if (scope.is_merge || scope.is_undo) HELIUM_TRY(add_left_out_tables(schemas, input, plan));
+  if (scope.is_merge || scope.is_undo) HELIUM_TRY(add_left_out_tables(schemas, input, scope.is_undo, plan));
 
   const auto write_file = [&](const std::filesystem::path& path) -> Result<nlohmann::json> {
     HELIUM_ASSIGN(const auto writer, DiffWriter::create(path, job.value("max_file_bytes", uint64_t{0})));

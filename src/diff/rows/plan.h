@@ -61,6 +61,13 @@ struct TablePlan {
   bool leaves_its_tree = false;  // It has another parent in B, or none, or is dropped there.
 };
 
+// An unlogged or foreign table of B that is in a tree. Any row may have moved into it.
+struct UnreadTable {
+  std::string name;            // the display name
+  size_t group = 0;            // of schema::TableGroups
+  bool may_lose_rows = false;  // The target of the merge or undo may have rows in it that B has in another table.
+};
+
 struct SequencePlan {
   std::optional<Relation> a;
   Relation b;
@@ -70,7 +77,9 @@ struct Plan {
   std::vector<TablePlan> tables;        // ordered by schema and name
   std::vector<SequencePlan> sequences;  // those that may differ
   std::vector<NotCompared> not_compared;
-  std::vector<TablePlan> left_out;  // See left_out_tables.h.
+  // See left_out_tables.h.
+  std::vector<TablePlan> left_out;
+  std::vector<UnreadTable> unread;
 };
 
 // Errors: kNotFound if a table filter selects nothing.

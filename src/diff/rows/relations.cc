@@ -4,6 +4,7 @@
 #include <set>
 #include <sstream>
 
+#include "common/base/text/json.h"
 #include "diff/base/quote.h"
 
 namespace helium::diff::rows {
@@ -16,7 +17,8 @@ constexpr const char* kRelationsQuery = R"(
          (SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition AND NOT inhdetachpending),
          EXISTS (SELECT FROM pg_depend WHERE classid = 1259 AND objid = c.oid AND deptype = 'e' OFFSET 0),
          EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid OFFSET 0) OR
-           EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid OFFSET 0)
+           EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid OFFSET 0),
+         (SELECT json_agg(inhparent::int8) FROM pg_inherits WHERE inhrelid = c.oid AND c.relkind = 'f')
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p', 'f', 'm', 'S') AND c.relpersistence <> 't'
     AND n.nspname NOT IN ('helium', 'pg_catalog', 'information_schema')
@@ -91,16 +93,16 @@ class FactsReader {
     facts_.has_large_objects = database.boolean(2);
     HELIUM_ASSIGN(const std::vector<Row> rows, session_.query(kRelationsQuery));
     for (const Row& row : rows) {
-      const RelationFacts relation{
-          .name = {.oid = row.oid(0), .schema = row.text(1), .name = row.text(2)},
-          .kind = row.text(3).c_str()[0],
-          .is_unlogged = row.boolean(4),
-          .is_heap = row.boolean(5),
-          .is_in_extension = row.boolean(10),
-          .is_in_tree = row.boolean(11),
-          .file = {row.oid(6) != 0 ? row.oid(6) : database.oid(1), facts_.database, row.oid(7)},
-          .column_count = static_cast<int>(row.number(8)),
-          .parent = row.oid(9)};
+      RelationFacts relation{.name = {.oid = row.oid(0), .schema = row.text(1), .name = row.text(2)},
+                             .kind = row.text(3).c_str()[0],
+                             .is_unlogged = row.boolean(4),
+                             .is_heap = row.boolean(5),
+                             .is_in_extension = row.boolean(10),
+                             .is_in_tree = row.boolean(11),
+                             .file = {row.oid(6) != 0 ? row.oid(6) : database.oid(1), facts_.database, row.oid(7)},
+                             .column_count = static_cast<int>(row.number(8)),
+                             .parent = row.oid(9)};
+      if (row.value(12)) parse_json(row.text(12)).get_to(relation.foreign_parents);
       if (relation.is_table()) tables_.insert(row.oid(0));
       if (relation.kind == 'S') sequences_.insert(row.oid(0));
       facts_.relations[row.oid(0)] = relation;

@@ -50,6 +50,8 @@ struct RelationFacts {
   std::vector<uint32_t> partitions;  // the direct ones
   std::vector<ColumnFacts> columns;  // without the dropped ones, in order
   std::vector<KeyFacts> keys;        // the best first
+  // Only a foreign table has these, because the catalog of the schema has the parents of all other tables.
+  std::vector<uint32_t> foreign_parents;
 
   bool is_table() const { return kind == 'r' || kind == 'p'; }
   // These return null if there is no such column.

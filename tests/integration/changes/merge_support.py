@@ -35,11 +35,11 @@ def merge_server(request):
 
 @pytest.fixture
 def fork(merge_server, tmp_path):
-    """Returns a function that creates a Fork from the SQL for its base."""
+    """Returns a function that creates a Fork from the SQL for its base. A superuser runs `as_superuser` first."""
     forks = []
 
-    def make(base):
-        forks.append(Fork(merge_server, tmp_path, base))
+    def make(base, as_superuser=None):
+        forks.append(Fork(merge_server, tmp_path, base, as_superuser))
         return forks[-1]
 
     yield make
@@ -138,9 +138,12 @@ class Database:
 class Fork:
     """A target and a source that began as copies. The target also serves as the base, so change it only with change()."""
 
-    def __init__(self, server, directory, base):
+    def __init__(self, server, directory, base, as_superuser=None):
         self.directory = directory
         self.target = Database(server)
+        if as_superuser:
+            with psycopg.connect(f"{self.target.dsn} user={server.user}") as superuser:
+                superuser.execute(as_superuser)
         self.target.sql(base)
         self.source = Database(server, self.target)
         self.base = self.target

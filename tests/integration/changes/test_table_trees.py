@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from harness.cluster import PG_DISTRIB_DIR
-from merge_support import finish_job, fork, merge_server, run_job, start_job  # noqa: F401 (fixtures)
+from merge_support import ROLE, finish_job, fork, merge_server, run_job, start_job  # noqa: F401 (fixtures)
 from schema_support import ScriptError, schema_server, states  # noqa: F401 (fixtures)
 
 # The decisions do not depend on the version of PostgreSQL.
@@ -267,6 +267,21 @@ HALVES = {
     "a row whose old key is reused": (PARTITIONS, NEW_KEY + "INSERT INTO t VALUES (1)", "p2"),
     "a row that enters an unlogged partition": (PARTITIONS + "ALTER TABLE p2 SET UNLOGGED", NEW_KEY, "p1"),
 }
+UNLOGGED = "ALTER TABLE p2 SET UNLOGGED;"
+FOREIGN = "CREATE FOREIGN TABLE far {} SERVER elsewhere;"
+FOREIGN_PARTITION = without_keys(PARTITIONS) + FOREIGN.format("PARTITION OF t FOR VALUES FROM (50) TO (60)")
+# The base, the statements, the table whose rows are not compared, and whether a merge stops too. An undo always stops.
+UNREAD = {
+    "a row enters an unlogged partition": (PARTITIONS + UNLOGGED, NEW_KEY, "p2", True),
+    "a row enters an unlogged partition and its key is reused": (PARTITIONS + UNLOGGED, NEW_KEY + "INSERT INTO t VALUES (1)", "p2", True),
+    "a row enters an unlogged child": (INHERITANCE + UNLOGGED, MOVE.format("p2"), "p2", True),
+    "a row enters an unlogged parent": (INHERITANCE + "ALTER TABLE t SET UNLOGGED", MOVE.format("t"), "t", True),
+    "a row leaves an unlogged partition": (PARTITIONS + UNLOGGED, "UPDATE t SET id = 5 WHERE id = 35", "p2", False),
+    "a row leaves a partition that becomes unlogged": (PARTITIONS, "UPDATE t SET id = 5 WHERE id = 35;" + UNLOGGED, "p2", True),
+    "a row enters a foreign partition": (FOREIGN_PARTITION, "UPDATE t SET id = 55 WHERE id = 1", "far", True),
+    "a row enters a foreign child": (INHERITANCE + FOREIGN.format("() INHERITS (t)"), MOVE.format("far"), "far", True),
+    "a row leaves a foreign partition": (FOREIGN_PARTITION, "DELETE FROM far; INSERT INTO p1 VALUES (5)", "far", False),
+}
 RENAME = "ALTER TABLE t RENAME TO u;"
 # The base, the statements of the source, and a name that no state gives to an ancestor of one of the changed partitions.
 UNNAMED_PARTITIONS = {
@@ -347,6 +362,58 @@ def test_a_merge_of_some_tables_stops_before_a_half_of_a_move_if_it_takes(fork, 
 def test_a_merge_of_some_tables_goes_on_if_no_row_has_moved_to_or_from_the_others(fork, base, source, tables, rest):
     f = fork(base).change(source + rest, tables=tables)
     expected = contents(f.target, source)
+    f.merge()
+    assert contents(f.target) == expected
+
+
+def fork_with_foreign_server(fork, base):
+    if "FOREIGN" not in base:
+        return fork(base)
+    remote = fork(f"CREATE TABLE far ({COLUMNS}); INSERT INTO far VALUES (51)").target
+    return fork(base, as_superuser=f"""CREATE EXTENSION postgres_fdw;
+        CREATE SERVER elsewhere FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{remote.server.pg_port}', dbname '{remote.name}');
+        CREATE USER MAPPING FOR PUBLIC SERVER elsewhere OPTIONS (user '{ROLE}', password_required 'false');
+        GRANT USAGE ON FOREIGN SERVER elsewhere TO PUBLIC""")
+
+
+@one_version
+@pytest.mark.parametrize("name", [*list(UNREAD)[:1], *map(long_case, list(UNREAD)[1:])])
+def test_a_merge_takes_no_half_of_a_move_if(fork, name):
+    base, statements, unread, stops = UNREAD[name]
+    f = fork_with_foreign_server(fork, base).change(statements)
+    if stops:
+        assert f"public.{unread}" in f.blocked("changed_key")["message"]
+    f.merge(accept=["changed_key"] if stops else [])
+    assert f.target.sql("TABLE p1 ORDER BY id") == f.source.sql("TABLE p1 ORDER BY id")
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", UNREAD)
+def test_an_undo_and_a_repair_script_take_no_half_of_a_move_if(fork, name):
+    base, statements, unread, _ = UNREAD[name]
+    f = fork_with_foreign_server(fork, base)
+    f.target.sql(statements)
+    f.diff(for_undo=True)
+    assert f"public.{unread}" in f.blocked("changed_key", undo=True, accept=["unmerged_changes"])["message"]
+    f.diff(for_undo=True, for_merge=False)
+    job = {"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")}
+    assert f"public.{unread}" in finish_job(start_job(job))["error"]["message"]
+
+
+@pytest.mark.long
+@one_version
+def test_a_merge_does_not_lose_a_row_that_enters_a_new_unlogged_partition(fork):
+    f = fork(PARTITIONS).change(CREATE.replace("TABLE", "UNLOGGED TABLE") + "UPDATE t SET id = 25 WHERE id = 1")
+    assert "public.p3" in f.blocked("changed_key")["message"]
+
+
+@pytest.mark.long
+@one_version
+def test_an_unlogged_partition_stops_no_merge_of_updates_or_of_other_tables(fork):
+    statements = "UPDATE p1 SET c = 7; DELETE FROM s"
+    f = fork(PARTITIONS + UNLOGGED).change(statements)
+    expected = contents(f.target, statements)
     f.merge()
     assert contents(f.target) == expected
 

@@ -332,10 +332,12 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
 void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>& moves, Outcome& outcome) {
   std::vector<std::string> pairs;
   std::string object;
+  bool has_unread_table = false;
   for (const PartialMove& move : moves) {
     if (input.is_target_base || !(input.merges_rows || move.is_in_schema)) continue;
     pairs.push_back(fmt::format("between {} and {}", move.selected, move.left_out));
     object = move.selected;
+    has_unread_table |= move.is_unread;
   }
   if (pairs.empty()) return;
   add_risk(input, outcome,
@@ -343,7 +345,10 @@ void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>
             .message = fmt::format("rows may have moved {}, and the {} would change only one of those tables, so it "
                                    "could lose or duplicate the rows",
                                    list_briefly(pairs), input.is_undo ? "undo" : "merge"),
-            .hint = "Name both tables, or their partitioned table. 'helium diff' shows whether a row has moved.",
+            .hint = has_unread_table
+                        ? "Helium does not compare the rows of an unlogged or foreign table. If rows have "
+                          "moved, move them yourself."
+                        : "Name both tables, or their partitioned table. 'helium diff' shows whether a row has moved.",
             .object = object,
             .causes = pairs});
 }

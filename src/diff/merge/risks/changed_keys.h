@@ -19,6 +19,7 @@ namespace helium::diff::merge {
 struct PartialMove {
   std::string selected, left_out;
   bool is_in_schema = false;  // The selected table leaves its tree, which a merge without rows does too.
+  bool is_unread = false;     // The other table is unlogged or foreign, so no diff can have its rows.
 };
 
 // These add risks of the kind "changed_key" to `outcome`.

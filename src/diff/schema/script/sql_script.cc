@@ -48,6 +48,7 @@ class ScriptWriter {
     HELIUM_ASSIGN(const bool is_schema_only, has_document("schema_only"));
     options_.has_only_known_rows = !is_schema_only;
     HELIUM_TRY(read_schemas());
+    if (is_repair_) HELIUM_TRY(check_partial_moves());
     HELIUM_TRY(plan());
     const Catalog original = is_repair_ ? comparison_.a : Catalog();
     // The migration begins with the state after `preparation`, so it undoes that by itself.
@@ -192,18 +193,23 @@ class ScriptWriter {
       return fail(ErrorCode::kInvalid,
                   "the script would also change the columns of " + comparison_.a.full_name(children[0]),
                   "Name that table too.");
-    HELIUM_ASSIGN(const bool has_partial_move, has_document("partial_moves"));
-    if (has_partial_move) {
-      HELIUM_ASSIGN(const nlohmann::json moves, reader_.document("partial_moves"));
-      return fail(
-          ErrorCode::kInvalid,
-          fmt::format("rows may have moved between {} and {}, so the script could lose or duplicate them",
-                      moves.at(0).at("selected").get<std::string>(), moves.at(0).at("left_out").get<std::string>()),
-          "Name both tables.");
-    }
     for (const ObjectId id : find_missing_dependents(comparison_, selection))
       notes_ += comment_line("Not restored, although it was dropped with the tables: " + comparison_.b.full_name(id));
     return {};
+  }
+
+  Status check_partial_moves() {
+    HELIUM_ASSIGN(const bool has_partial_move, has_document("partial_moves"));
+    if (!has_partial_move) return {};
+    HELIUM_ASSIGN(const nlohmann::json moves, reader_.document("partial_moves"));
+    const nlohmann::json& move = moves.at(0);
+    return fail(ErrorCode::kInvalid,
+                fmt::format("rows may have moved between {} and {}, so the script could lose or duplicate them",
+                            move.at("selected").get<std::string>(), move.at("left_out").get<std::string>()),
+                move.at("is_unread").get<bool>()
+                    ? "Helium does not compare the rows of an unlogged or foreign table. If no row has moved, print a "
+                      "script with 'helium diff --sql' instead."
+                    : "Name both tables.");
   }
 
   Status write_checks() {
