@@ -51,6 +51,33 @@ std::chrono::milliseconds parse_lock_timeout(const nlohmann::json& job) {
   return std::chrono::milliseconds(std::clamp<int64_t>(job.value("lock_timeout_ms", int64_t{30'000}), 1, 3'600'000));
 }
 
+NLOHMANN_JSON_SERIALIZE_ENUM(PartialEffect::Kind, {{PartialEffect::Kind::kMigratedRows, "migrated_rows"},
+                                                   {PartialEffect::Kind::kTakenRows, "taken_rows"},
+                                                   {PartialEffect::Kind::kRepeatedRows, "repeated_rows"},
+                                                   {PartialEffect::Kind::kMove, "move"},
+                                                   {PartialEffect::Kind::kSign, "sign"},
+                                                   {PartialEffect::Kind::kDrop, "drop"},
+                                                   {PartialEffect::Kind::kSharedChange, "shared_change"},
+                                                   {PartialEffect::Kind::kRemovedChild, "removed_child"}})
+
+void from_json(const nlohmann::json& json, PartialEffect& effect) {
+  const auto count = [&](const char* name) { return json.value(name, int64_t{0}); };
+  effect = {.kind = json.at("kind"),
+            .branch_id = optional_text(json, "branch_id"),
+            .text = optional_text(json, "text"),
+            .schema = optional_text(json, "schema"),
+            .table = optional_text(json, "name"),
+            .writes = {count("inserted"), count("updated"), count("deleted")}};
+}
+
+void to_json(nlohmann::json& json, const PartialEffect& effect) {
+  json = {{"kind", effect.kind}, {"branch_id", effect.branch_id}};
+  if (!effect.text.empty()) json["text"] = effect.text;
+  if (!effect.table.empty()) json.update({{"schema", effect.schema}, {"name", effect.table}});
+  if (const WriteCounts& writes = effect.writes; writes != WriteCounts())
+    json.update({{"inserted", writes.inserted}, {"updated", writes.updated}, {"deleted", writes.deleted}});
+}
+
 Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   MergeInput input;
   input.report_file = optional_text(job, "report_file");
@@ -87,14 +114,7 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   input.is_target_base = job.value("target_is_base", false);
   input.base_request_id = optional_text(job, "base_request_id");
   input.target_branch_id = optional_text(job, "target_branch_id");
-  for (const nlohmann::json& entry : job.value("partial_effects", nlohmann::json::array())) {
-    const auto count = [&](const char* name) { return entry.value(name, int64_t{0}); };
-    input.partial_effects.push_back({optional_text(entry, "branch_id"),
-                                     optional_text(entry, "schema"),
-                                     optional_text(entry, "name"),
-                                     {count("inserted"), count("updated"), count("deleted")},
-                                     optional_text(entry, "move")});
-  }
+  input.partial_effects = job.value("partial_effects", std::vector<PartialEffect>());
   input.migration = optional_text(job, "migration");
   input.migration_changes_schema = job.value("migration_changes_schema", false);
   input.merges_rows = job.value("rows", true);

@@ -50,11 +50,29 @@ struct WriteCounts {
 
 // What a partial merge of a branch has done to its copy of the base, or has left out of it (partial_effects.h).
 struct PartialEffect {
+  enum class Kind {
+    kMigratedRows,  // A migration has written `writes` to the table.
+    kTakenRows,     // A merge of some tables has taken the table's rows.
+    kRepeatedRows,  // The latest migration has written to such a table.
+    kMove,          // The schema was merged without the rows of the DataMove `text`, which are in the table.
+    kSign,          // A merge of some tables has taken the change `text`, which is a MigrationSigns::of_any_table.
+    kDrop,          // The same, and it has dropped a table or a column.
+    kSharedChange,  // Both sides had made the change `text`.
+    kRemovedChild,  // The partition or child `text` has left its tree.
+  };
+
+  Kind kind = Kind::kMigratedRows;
   std::string branch_id;
-  std::string schema, table;  // A migration has written these rows.
-  WriteCounts writes;
-  std::string move;  // Or the schema was merged without the rows of this DataMove.
+  std::string text{};
+  std::string schema{}, table{};  // They are the names in the copy at that time, or empty.
+  WriteCounts writes{};
+
+  bool operator==(const PartialEffect&) const = default;
 };
+
+// from_json() throws the exceptions of nlohmann::json.
+void from_json(const nlohmann::json& json, PartialEffect& effect);
+void to_json(nlohmann::json& json, const PartialEffect& effect);
 
 struct MergeInput {
   std::string report_file;

@@ -23,6 +23,7 @@
 #include "diff/merge/risks/missed_rows.h"
 #include "diff/merge/risks/partial_effects.h"
 #include "diff/merge/risks/table_trees.h"
+#include "diff/merge/risks/unlogged_tables.h"
 #include "diff/merge/risks/unmerged_changes.h"
 #include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/rows/serial_keys.h"
@@ -314,7 +315,7 @@ Status MergeAttempt::plan_schema() {
     if (job_.base.is_missed()) return request_base();
   }
   schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, {input_.base_request_id}));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, find_signs_of_source(input_, *schema_)));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
@@ -337,6 +338,11 @@ Status MergeAttempt::check_changes() {
   if (input_.is_undo && !summary_.table_filters.empty()) name_dependents(summary_, *schema_, outcome_);
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
+  if (input_.is_rehearsal && !input_.is_undo && input_.migration.empty() &&
+      (!input_.merges_rows || !summary_.table_filters.empty()))
+    outcome_.partial_effects = list_partial_effects(input_, summary_, *schema_, moves_);
+  check_repeated_rows(input_, outcome_);
+  check_unlogged_tables(input_, summary_, *schema_, outcome_);
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
   if (input_.bug != MergeBug::kIgnoresDataMoves)
     check_table_trees(input_, summary_, job_.written_partitions, *schema_, outcome_);
@@ -401,7 +407,7 @@ Status MergeAttempt::stage_tables() {
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
   check_partial_moves(input_, job_.partial_moves, outcome_);
-  check_trees_of_migration(input_, migrated_.removed_children, outcome_);
+  check_removed_children(input_, summary_, migrated_.removed_children, outcome_);
   migrated_.tables_with_inserts.merge(find_tables_with_migrated_keys(input_, schema_->target()));
   check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
   return {};

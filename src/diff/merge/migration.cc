@@ -1,6 +1,8 @@
 #include "diff/merge/migration.h"
 
 #include <nlohmann/json.hpp>
+#include <ranges>
+#include <utility>
 
 #include "diff/base/job.h"
 #include "diff/merge/merge_log.h"
@@ -9,6 +11,66 @@
 #include "diff/schema/raw_catalog.h"
 
 namespace helium::diff::merge {
+namespace {
+
+// The partition tree that has the table of a partial effect, as it was before a migration.
+struct TreeOfEffect {
+  uint32_t root = 0;  // It is 0 if the table was renamed or dropped since the effect.
+  std::string files{};
+};
+
+Result<std::string> read_files(Session& session, uint32_t root) {
+  HELIUM_ASSIGN(
+      const Row row,
+      session.query_one("SELECT coalesce(array_agg(relfilenode ORDER BY oid), '{}') FROM pg_class WHERE oid = $1::oid "
+                        "OR oid IN (SELECT relid FROM pg_partition_tree($1::oid))",
+                        {std::to_string(root)}));
+  return row.text(0);
+}
+
+// Returns an element for each effect.
+Result<std::vector<TreeOfEffect>> read_trees(Session& session, const std::vector<PartialEffect>& effects) {
+  std::vector<TreeOfEffect> trees;
+  for (const PartialEffect& effect : effects) {
+    TreeOfEffect& tree = trees.emplace_back();
+    if (effect.kind != PartialEffect::Kind::kMove && effect.kind != PartialEffect::Kind::kTakenRows) continue;
+    HELIUM_ASSIGN(const std::vector<Row> found,
+                  session.query("SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) FROM pg_class c "
+                                "JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2",
+                                {effect.schema, effect.table}));
+    if (found.empty()) continue;
+    tree.root = found[0].oid(0);
+    HELIUM_ASSIGN(tree.files, read_files(session, tree.root));
+  }
+  return trees;
+}
+
+// A migration that writes to the table of a move is taken to complete that move.
+Status list_effects_of_migration(Session& session, const MergeInput& input, const std::vector<TreeOfEffect>& trees,
+                                 const MigrationEffects& migrated, Outcome& outcome) {
+  using enum PartialEffect::Kind;
+  for (size_t i = 0; i < trees.size(); ++i) {
+    PartialEffect effect = input.partial_effects[i];
+    const uint32_t root = trees[i].root;
+    bool is_written = root == 0 ? !migrated.written_tables.empty() : migrated.written_tables.contains(root);
+    if (effect.kind == kRepeatedRows || (effect.kind == kMove && is_written)) continue;
+    if (effect.kind == kTakenRows && root != 0) {  // A conversion writes a new file instead of rows.
+      HELIUM_ASSIGN(const std::string files, read_files(session, root));
+      is_written |= files != trees[i].files;
+    }
+    outcome.partial_effects.push_back(effect);
+    if (std::exchange(effect.kind, kRepeatedRows) == kTakenRows && is_written)
+      outcome.partial_effects.push_back(effect);
+  }
+  for (const TableOutcome& table : outcome.tables | std::views::take(kMaxListEntries))
+    outcome.partial_effects.push_back(
+        {kMigratedRows, input.source.branch_id, "", table.schema, table.name, table.writes});
+  for (const std::string& child : migrated.removed_children | std::views::take(kMaxListEntries))
+    outcome.partial_effects.push_back({kRemovedChild, input.source.branch_id, child});
+  return {};
+}
+
+}  // namespace
 
 Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome) {
   HELIUM_ASSIGN(const schema::RawCatalog schema_before, schema::read_raw_catalog(session));
@@ -56,6 +118,7 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
     const auto written = counts.find(table.oid(0));
     if (written == counts.end() || written->second == WriteCounts()) continue;
     add_table_outcome(outcome, {.schema = table.text(1), .name = table.text(2), .writes = written->second});
+    effects.written_tables.insert(table.oid(0));
     if (written->second.inserted > 0) effects.tables_with_inserts.insert(table.oid(0));
   }
   return effects;
@@ -71,6 +134,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
   check_history(history, request, outcome);
   if (!outcome.problems.empty()) return to_json(outcome);
 
+  HELIUM_ASSIGN(const std::vector<TreeOfEffect> trees, read_trees(*session, input.partial_effects));
   const Result<MigrationEffects> effects = migrate(*session, input.migration, outcome);
   if (!effects) {
     std::optional<Problem> problem =
@@ -79,6 +143,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
     outcome.problems.push_back(std::move(*problem));
     return to_json(outcome);
   }
+  HELIUM_TRY(list_effects_of_migration(*session, input, trees, *effects, outcome));
   HELIUM_ASSIGN(outcome.xid, record_merge(*session, request));
   HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(session->execute("COMMIT"));

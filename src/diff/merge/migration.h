@@ -15,15 +15,15 @@
 namespace helium::diff::merge {
 
 struct MigrationEffects {
-  std::vector<std::string> changed_objects;   // each with its type, and whether it exists afterwards
-  std::set<uint32_t> tables_with_inserts;     // their OIDs, or those of their roots
+  std::vector<std::string> changed_objects;                // each with its type, and whether it exists afterwards
+  std::set<uint32_t> written_tables, tables_with_inserts;  // their OIDs, or those of their roots
   std::vector<std::string> removed_children;  // the partitions and children that a remaining table has lost
 };
 
 // Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.
 Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome);
 
-// Its result is that of a merge, with the additional field "changes_schema".
+// Its result is that of a merge, with the additional field "changes_schema". It has the partial effects of the copy.
 Result<nlohmann::json> run_migrate_job(const nlohmann::json& job);
 
 }  // namespace helium::diff::merge

@@ -87,7 +87,7 @@ nlohmann::json to_json(const Outcome& outcome) {
                           {"blocks", kLockModes[lock.mode].blocks},
                           {"rewritten", lock.is_rewritten}};
   });
-  if (!outcome.moves_left_out.empty()) json["moves_left_out"] = outcome.moves_left_out;
+  if (!outcome.partial_effects.empty()) json["partial_effects"] = outcome.partial_effects;
   if (!outcome.unused_resolutions.empty()) json["unused_resolutions"] = outcome.unused_resolutions;
   json["locked_ms"] = outcome.locked_ms;
   json["identities"] = outcome.identities;

@@ -59,7 +59,7 @@ struct Outcome {
   std::vector<StoredCode> stored_code;
   std::vector<Problem> accepted;
   std::vector<std::string> unused_resolutions;  // their ids, if the rehearsal has passed
-  std::vector<std::string> moves_left_out;      // by a merge of only the schema
+  std::vector<PartialEffect> partial_effects;   // for the copy of the base, including those of the input
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
   schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source

@@ -48,17 +48,16 @@ class LeftOutTables {
 
   void add_unread(bool is_undo) {
     for (const auto& [oid, in_b] : input_.b.relations) {
-      const schema::ObjectId b = find_table(tables_of_b_, oid);
-      const RelationFacts* const in_a = find_in_a(b);
+      const RelationFacts* const in_a = find_in_a(find_table(tables_of_b_, oid));
       if (!in_b.is_in_tree && !(in_a != nullptr && in_a->is_in_tree)) continue;
       if (!has_no_readable_rows(in_b) && !(in_a != nullptr && in_a->is_unlogged)) continue;
       // The source of a merge starts with empty unlogged tables, and shares the rows of foreign tables with the target.
-      const bool may_lose_rows = is_undo || (in_a != nullptr && !in_a->is_unlogged);
-      std::set<size_t> groups = {groups_.group_of(schemas_.b, b)};
-      for (const uint32_t parent : in_b.foreign_parents)
-        groups.insert(groups_.group_of(schemas_.b, find_table(tables_of_b_, parent)));
-      for (const size_t group : groups)
-        if (planned_groups_.contains(group)) plan_.unread.push_back({in_b.name.display_name(), group, may_lose_rows});
+      add_unread_table(in_b, schemas_.b, tables_of_b_, is_undo || (in_a != nullptr && !in_a->is_unlogged));
+    }
+    // An undo drops the tables that only A has. It would restore the old version of a row that has moved there.
+    for (const auto& [oid, in_a] : input_.a.relations) {
+      if (is_undo && in_a.is_in_tree && has_no_readable_rows(in_a) && !input_.b.relations.contains(oid))
+        add_unread_table(in_a, schemas_.a, tables_of_a_, true);
     }
   }
 
@@ -77,6 +76,16 @@ class LeftOutTables {
   }
 
  private:
+  // `catalog` and `tables` are those of the state that has the table.
+  void add_unread_table(const RelationFacts& table, const schema::Catalog& catalog, const TablesByOid& tables,
+                        bool may_lose_rows) {
+    std::set<size_t> groups = {groups_.group_of(catalog, find_table(tables, table.name.oid))};
+    for (const uint32_t parent : table.foreign_parents)
+      groups.insert(groups_.group_of(catalog, find_table(tables, parent)));
+    for (const size_t group : groups)
+      if (planned_groups_.contains(group)) plan_.unread.push_back({table.name.display_name(), group, may_lose_rows});
+  }
+
   // Fills in the table's place in its tree.
   void describe(TablePlan& each) {
     const auto [oid_in_a, oid_in_b] = oids_of(each.table);

@@ -61,7 +61,7 @@ struct TablePlan {
   bool leaves_its_tree = false;  // It has another parent in B, or none, or is dropped there.
 };
 
-// An unlogged or foreign table of B that is in a tree. Any row may have moved into it.
+// An unlogged or foreign table that is in a tree. Any row may have moved into it.
 struct UnreadTable {
   std::string name;            // the display name
   size_t group = 0;            // of schema::TableGroups

@@ -282,6 +282,14 @@ UNREAD = {
     "a row enters a foreign child": (INHERITANCE + FOREIGN.format("() INHERITS (t)"), MOVE.format("far"), "far", True),
     "a row leaves a foreign partition": (FOREIGN_PARTITION, "DELETE FROM far; INSERT INTO p1 VALUES (5)", "far", False),
 }
+NEW_UNLOGGED = CREATE.replace("TABLE", "UNLOGGED TABLE")
+# The base, the statements of the source, and the problem that stops the merge.
+UNSEEN_ROWS = {
+    "an unlogged partition is replaced": (PARTITIONS + "ALTER TABLE p1 SET UNLOGGED", REPLACE, "missed_rows"),
+    "an unlogged table is converted": (PARTITIONS + "ALTER TABLE s SET UNLOGGED", "ALTER TABLE s ALTER n TYPE bigint USING n * 100", "missed_rows"),
+    "a table is replaced by an unlogged one": (PARTITIONS, "CREATE UNLOGGED TABLE u AS TABLE s; DROP TABLE s", "missed_rows"),
+    "a partition is updated and becomes unlogged": (PARTITIONS, "UPDATE t SET c = 9;" + UNLOGGED, "unmerged_changes"),
+}
 RENAME = "ALTER TABLE t RENAME TO u;"
 # The base, the statements of the source, and a name that no state gives to an ancestor of one of the changed partitions.
 UNNAMED_PARTITIONS = {
@@ -367,8 +375,6 @@ def test_a_merge_of_some_tables_goes_on_if_no_row_has_moved_to_or_from_the_other
 
 
 def fork_with_foreign_server(fork, base):
-    if "FOREIGN" not in base:
-        return fork(base)
     remote = fork(f"CREATE TABLE far ({COLUMNS}); INSERT INTO far VALUES (51)").target
     return fork(base, as_superuser=f"""CREATE EXTENSION postgres_fdw;
         CREATE SERVER elsewhere FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{remote.server.pg_port}', dbname '{remote.name}');
@@ -382,8 +388,8 @@ def test_a_merge_takes_no_half_of_a_move_if(fork, name):
     base, statements, unread, stops = UNREAD[name]
     f = fork_with_foreign_server(fork, base).change(statements)
     if stops:
-        assert f"public.{unread}" in f.blocked("changed_key")["message"]
-    f.merge(accept=["changed_key"] if stops else [])
+        assert f"public.{unread}" in f.blocked("changed_key", accept=["unmerged_changes"])["message"]
+    f.merge(accept=["unmerged_changes", "changed_key"] if stops else [])
     assert f.target.sql("TABLE p1 ORDER BY id") == f.source.sql("TABLE p1 ORDER BY id")
 
 
@@ -404,8 +410,51 @@ def test_an_undo_and_a_repair_script_take_no_half_of_a_move_if(fork, name):
 @pytest.mark.long
 @one_version
 def test_a_merge_does_not_lose_a_row_that_enters_a_new_unlogged_partition(fork):
-    f = fork(PARTITIONS).change(CREATE.replace("TABLE", "UNLOGGED TABLE") + "UPDATE t SET id = 25 WHERE id = 1")
+    f = fork(PARTITIONS).change(NEW_UNLOGGED + "UPDATE t SET id = 25 WHERE id = 1")
     assert "public.p3" in f.blocked("changed_key")["message"]
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("name", UNSEEN_ROWS)
+def test_a_merge_does_not_lose_unlogged_rows_if(fork, name):
+    base, statements, problem = UNSEEN_ROWS[name]
+    assert "unlogged" in fork(base).change(statements).blocked(problem)["message"]
+
+
+@pytest.mark.long
+@one_version
+def test_a_merge_drops_an_unlogged_table_whose_rows_the_source_has_discarded(fork):
+    fork(PARTITIONS + "ALTER TABLE s SET UNLOGGED").change("DROP TABLE s").merge()
+
+
+@pytest.mark.long
+@one_version
+@pytest.mark.parametrize("source, choice", [("DELETE FROM s", None), ("UPDATE s SET c = 9", "source")], ids=["delete", "update"])
+def test_a_merge_does_not_miss_a_row_that_the_target_has_moved_to_a_foreign_child(fork, source, choice):
+    archive = FOREIGN.format("() INHERITS (s)") + "WITH moved AS (DELETE FROM ONLY s RETURNING *) INSERT INTO far TABLE moved"
+    fork_with_foreign_server(fork, PARTITIONS).change(source, archive).blocked("changed_key", default_choice=choice)
+
+
+@pytest.mark.long
+@one_version
+def test_an_undo_does_not_drop_an_unlogged_partition_with_its_later_rows(fork):
+    f = fork(PARTITIONS)
+    f.target.sql(NEW_UNLOGGED + "UPDATE t SET id = 25 WHERE id = 1")
+    f.diff(for_undo=True)
+    assert "drops table public.p3" in f.blocked("missed_rows", undo=True)["message"]
+    f.diff(for_undo=True, for_merge=False)
+    job = {"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")}
+    assert "public.p3" in finish_job(start_job(job))["error"]["message"]
+
+
+@pytest.mark.long
+@one_version
+def test_a_repair_script_reports_that_it_lacks_the_rows_of_a_table_that_has_become_unlogged(fork):
+    f = fork(PARTITIONS)
+    f.target.sql("DELETE FROM s; ALTER TABLE s SET UNLOGGED")
+    f.diff(for_undo=True, for_merge=False)
+    assert "public.s is unlogged" in str(run_job({"job": "sql", "diff_file": str(f.diff_file), "output": str(f.directory / "repair.sql")}))
 
 
 @pytest.mark.long

@@ -199,7 +199,9 @@ Result<json> MergeRun::run(const json& more_input) {
 }
 
 Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jobs::Connection& copy) {
-  return jobs::run_program(job, common_input("migrate", request, copy), {&copy});
+  json input = common_input("migrate", request, copy);
+  input["partial_effects"] = request.plan->partial_effects;
+  return jobs::run_program(job, input, {&copy});
 }
 
 std::set<std::string> MergeLog::request_ids() const {

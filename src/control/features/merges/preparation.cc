@@ -123,21 +123,6 @@ Result<json> merge_into(jobs::Job& job, const MergeRequest& request, const jobs:
   return run.run();
 }
 
-// Takes the result of the job that has changed the copy. A migration is taken to complete the moves that were left out.
-json list_partial_effects(const MergeRequest& request, const json& result) {
-  const bool has_migration = !request.choices.migration.empty();
-  json effects = json::array();
-  for (const json& each : request.plan->partial_effects)
-    if (!has_migration || !each.contains("move")) effects.push_back(each);
-  for (json table : has_migration ? result.at("tables") : json::array()) {
-    table["branch_id"] = request.source_branch_id;
-    effects.push_back(std::move(table));
-  }
-  for (const json& move : result.value("moves_left_out", json::array()))
-    effects.push_back({{"branch_id", request.source_branch_id}, {"move", move}});
-  return effects;
-}
-
 // Applies the request's migration, or else the part of the source that it merges, to a copy of the base. Sets
 // Plan::copy and returns null, or returns the result that blocks the request.
 Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeRequest& request) {
@@ -152,7 +137,7 @@ Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeR
   HELIUM_ASSIGN(changed.state, create_snapshot_of_copy(job, request, copy.endpoint));
   HELIUM_ASSIGN(changed.lineage, read_lineage(cluster, changed.state));
   changed.to_source = invert(result.value("identities", Identities()));
-  changed.partial_effects = list_partial_effects(request, result);
+  if (!request.choices.migration.empty()) changed.partial_effects = result.value("partial_effects", json::array());
   changed.has_other_schema = result.value("changes_schema", false);
   hit_failpoint(Failpoint::kMergeDiesAt, "after copy of base");
   return json();
@@ -195,9 +180,11 @@ Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, MergeRequest& req
   HELIUM_ASSIGN(const PrimaryConnection copy, start_copy(job, cluster, request, std::nullopt));
   HELIUM_ASSIGN(json result, merge_into(job, request, copy.connection, MergeRun::Mode::kRehearse));
   hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal");
-  if (lacks_copy && request.choices.migration.empty() && request.is_partial_merge() &&
-      result.at("outcome") == "ready") {
-    HELIUM_ASSIGN(json blocked, change_copy_of_base(job, cluster, request));
+  json partial_effects = result.value("partial_effects", json::array());
+  result.erase("partial_effects");
+  if (request.choices.migration.empty() && request.is_partial_merge() && result.at("outcome") == "ready") {
+    request.plan->copy.partial_effects = std::move(partial_effects);  // They depend on the target.
+    HELIUM_ASSIGN(json blocked, lacks_copy ? change_copy_of_base(job, cluster, request) : Result<json>(json()));
     if (!blocked.is_null()) {
       for (json& problem : blocked.at("problems")) {
         problem["message"] =

@@ -33,10 +33,10 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
 // pure.
 void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>& moves, Outcome& outcome);
 
-// The rows are compared after the migration, when a table that it has removed from its parent is no longer related to
-// the others. `removed_children` are those of MigrationEffects. It is pure.
-void check_trees_of_migration(const MergeInput& input, const std::vector<std::string>& removed_children,
-                              Outcome& outcome);
+// A table that a migration or a partial merge has removed from its parent is no longer related to the others in the
+// base. `removed_children` are those of this merge's MigrationEffects. It is pure.
+void check_removed_children(const MergeInput& input, const Summary& summary, std::vector<std::string> removed_children,
+                            Outcome& outcome);
 
 // A migration's new rows can get other serial keys in the target than they had in the source. This checks that the
 // source's other rows neither change nor refer to such rows. `tables_with_inserts` are OIDs in `target`. It is pure.

@@ -14,10 +14,10 @@ using schema::ObjectId;
 
 class MoveFinder {
  public:
-  MoveFinder(const DiffReader& diff, const schema::SchemaMerge& merge, const SharedChanges& shared)
+  MoveFinder(const DiffReader& diff, const schema::SchemaMerge& merge, const MigrationSigns& signs)
       : diff_(diff),
         comparison_(merge.source()),
-        signs_(find_migration_signs(merge.source(), shared, &merge.selection())),
+        signs_(signs),
         base_(comparison_.a),
         source_(comparison_.b),
         index_(source_) {}
@@ -53,7 +53,8 @@ class MoveFinder {
   ObjectId in_base(ObjectId id) const { return comparison_.matching.to_a[id]; }
 
   void add(DataMove::Kind kind, ObjectId base_table, const std::string& verb, ObjectId id) {
-    result_.moves.push_back({kind, base_table, verb + " " + source_.describe(id)});
+    result_.moves.push_back({kind, base_table, verb + " " + source_.describe(id),
+                             source_[id].kind == Kind::kTable ? id : source_[id].parent});
   }
 
   // The rows of a dropped partition may be in any table, like those of a dropped table. A detached partition keeps its
@@ -105,7 +106,7 @@ class MoveFinder {
     const bool is_converted =
         std::ranges::any_of(changed, [&](ObjectId id) { return signs_.retyped_columns.contains(id); });
     if (!change.empty() && result_.moves.size() == earlier_moves && !is_converted &&
-        (changes.updated + changes.deleted > 0 || result_.drops_data))
+        (changes.updated + changes.deleted > 0 || signs_.drops_data || signs_.drops_other_data))
       add(DataMove::Kind::kChangedRows, in_base(table), change + " and rows of", table);
     return {};
   }
@@ -180,7 +181,7 @@ class MoveFinder {
 
   const DiffReader& diff_;
   const schema::Comparison& comparison_;
-  const MigrationSigns signs_;
+  const MigrationSigns& signs_;
   const schema::Catalog &base_, &source_;
   const schema::CatalogIndex index_;
   DataMoves result_;
@@ -195,8 +196,8 @@ std::string_view without_padding(std::string_view number) {
 }
 
 Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge,
-                                  const SharedChanges& shared) {
-  return MoveFinder(diff, merge, shared).run();
+                                  const MigrationSigns& signs) {
+  return MoveFinder(diff, merge, signs).run();
 }
 
 }  // namespace helium::diff::merge

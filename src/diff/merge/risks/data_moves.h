@@ -26,8 +26,9 @@ struct DataMove {
   };
 
   Kind kind;
-  schema::ObjectId base_table = schema::kNone;  // It is absent for a new table.
-  std::string text;                             // such as "filled column public.t.c"
+  schema::ObjectId base_table = schema::kNone;    // It is absent for a new table.
+  std::string text;                               // such as "filled column public.t.c"
+  schema::ObjectId source_table = schema::kNone;  // It is absent for kMoved.
   uint64_t rows = 0;
 };
 
@@ -41,8 +42,9 @@ struct DataMoves {
 // Removes the zeros that only a larger scale adds to the text of a number. It is pure.
 std::string_view without_padding(std::string_view number);
 
-// It reads the changed rows of the tables that have new or converted columns. Errors: those of the diff file.
+// `signs` are those of the source. This reads the changed rows of the tables that have new or converted columns.
+// Errors: those of the diff file.
 Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge,
-                                  const SharedChanges& shared);
+                                  const MigrationSigns& signs);
 
 }  // namespace helium::diff::merge

@@ -84,4 +84,23 @@ MigrationSigns find_migration_signs(const schema::Comparison& comparison, const 
   return std::move(finder.signs);
 }
 
+std::string find_shared_change(const schema::SchemaMerge& merge) {
+  const schema::Comparison& source = merge.source();
+  for (schema::ObjectId id = 0; id < source.b.size(); ++id) {
+    const schema::ObjectId merged = merge.merged_object(id);
+    if (source.matching.to_a[id] == schema::kNone && merged != schema::kNone &&
+        merge.merged().matching.to_a[merged] != schema::kNone)
+      return "created " + source.b.describe(id);
+  }
+  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
+    const bool is_in_source = source.matching.to_b[id] != schema::kNone;
+    if (is_in_source != (merge.target().matching.to_b[id] != schema::kNone)) continue;
+    if (!is_in_source) return "dropped " + source.a.describe(id);
+    if (!source.changed_properties(id).empty() &&
+        source.changed_properties(id) == merge.target().changed_properties(id))
+      return "changed " + source.a.describe(id);
+  }
+  return "";
+}
+
 }  // namespace helium::diff::merge

@@ -19,7 +19,8 @@ struct MigrationSigns {
   std::set<schema::ObjectId> retyped_columns, columns_with_new_sequence;
   // These have kept their type. The value is false if they count as converted only together with changed values.
   std::map<schema::ObjectId, bool> rewritten_columns;
-  bool drops_data = false;  // A table or a column was dropped.
+  bool drops_data = false;        // A table or a column was dropped.
+  bool drops_other_data = false;  // One was dropped that this merge leaves out, or that an earlier one has taken.
   bool has_replaced_enum = false;
 
   // Returns an empty string if no sign concerns the table.
@@ -40,5 +41,8 @@ struct SharedChanges {
 // `comparison` leads from the base to one side. If `selection` is null, all objects count.
 MigrationSigns find_migration_signs(const schema::Comparison& comparison, const SharedChanges& shared,
                                     const schema::Selection* selection = nullptr);
+
+// Returns a change that both sides have made, like "created table public.t", or an empty string.
+std::string find_shared_change(const schema::SchemaMerge& merge);
 
 }  // namespace helium::diff::merge

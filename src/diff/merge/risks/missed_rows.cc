@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "diff/base/queries.h"
+#include "diff/merge/risks/partial_effects.h"
 #include "diff/merge/risks/table_trees.h"
 #include "diff/merge/rows/row_sql.h"
 #include "diff/schema/sql_text.h"
@@ -37,26 +38,6 @@ bool is_new_code(const schema::SchemaMerge& merge, schema::ObjectId id) {
   return is_new(id) || std::ranges::any_of(in_target.b[id].dependencies, [&](schema::ObjectId each) {
            return schema::is_routine(in_target.b[each].kind) && is_new(each);
          });
-}
-
-// Returns an object that both sides have created, or an empty string.
-std::string find_shared_addition(const schema::SchemaMerge& merge) {
-  const schema::Comparison& source = merge.source();
-  for (schema::ObjectId id = 0; id < source.b.size(); ++id) {
-    const schema::ObjectId merged = merge.merged_object(id);
-    if (source.matching.to_a[id] == schema::kNone && merged != schema::kNone &&
-        merge.merged().matching.to_a[merged] != schema::kNone)
-      return "created " + source.b.describe(id);
-  }
-  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
-    const bool is_in_source = source.matching.to_b[id] != schema::kNone;
-    if (is_in_source != (merge.target().matching.to_b[id] != schema::kNone)) continue;
-    if (!is_in_source) return "dropped " + source.a.describe(id);
-    if (!source.changed_properties(id).empty() &&
-        source.changed_properties(id) == merge.target().changed_properties(id))
-      return "changed " + source.a.describe(id);
-  }
-  return "";
 }
 
 }  // namespace
@@ -115,8 +96,6 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
 void MissedRows::check_schema_without_rows(Outcome& outcome) const {
   std::vector<std::string> texts;
   for (const DataMove& move : moves_.moves) {
-    if (move.kind != DataMove::Kind::kRetyped && outcome.moves_left_out.size() < kMaxListEntries)
-      outcome.moves_left_out.push_back(move.text);
     if (move.kind == DataMove::Kind::kConverted || move.kind == DataMove::Kind::kMoved ||
         (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
       texts.push_back(move.text);
@@ -136,8 +115,7 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
 
 // An undo runs no statements of a user, so only its conversions and its moves between partitions can miss rows.
 Status MissedRows::check_moves_of_source(Outcome& outcome) {
-  for (const PartialEffect& effect : input_.partial_effects)
-    if (!effect.move.empty() && effect.branch_id != input_.target_branch_id) texts_.push_back(effect.move);
+  texts_ = find_effects(input_, PartialEffect::Kind::kMove, EffectsOf::kSource);
   bool may_read_any_table = !texts_.empty();
   for (const DataMove& move : moves_.moves) {
     const bool is_conversion = move.kind == DataMove::Kind::kRetyped || move.kind == DataMove::Kind::kConverted;
@@ -156,6 +134,7 @@ Status MissedRows::check_moves_of_source(Outcome& outcome) {
   if (may_read_any_table) {
     HELIUM_ASSIGN(const std::vector<schema::ObjectId> written, base_.find_written_tables(target_, merge_.target()));
     report_moves_of_source(written, outcome);
+    if (written.empty()) report_earlier_drops(outcome);
     if (!outcome.problems.empty()) return {};
     for (const schema::ObjectId table : written) tables_.erase(table);
     // The copy of a table that the source has dropped must not miss the last writes either.
@@ -216,6 +195,20 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
        .causes = causes});
 }
 
+// The source's statements may have read what an earlier merge has dropped, and the target may have changed it before.
+void MissedRows::report_earlier_drops(Outcome& outcome) const {
+  const std::vector<std::string> drops = find_effects(input_, PartialEffect::Kind::kDrop, EffectsOf::kSource);
+  if (drops.empty()) return;
+  add_risk(
+      input_, outcome,
+      {.kind = kMissedRows,
+       .message = fmt::format("the source {}, which may have missed rows that the target wrote before an earlier "
+                              "merge of some tables {}",
+                              list_briefly(texts_), list_briefly(drops)),
+       .hint = "Undo that merge if the target had changed what it dropped. 'helium diff' shows the target's changes.",
+       .causes = texts_});
+}
+
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.
 Result<std::string> MissedRows::describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id) {
   const schema::Comparison& in_target = merge_.target();
@@ -267,7 +260,7 @@ Status MissedRows::find_rewrites_of_target(const std::set<uint32_t>& written_oid
                                            const std::set<schema::ObjectId>& skipped_tables,
                                            std::vector<std::string>& texts) {
   const schema::Comparison& in_target = merge_.target();
-  const MigrationSigns signs = find_migration_signs(in_target, shared_);
+  const MigrationSigns signs = find_signs_of_target(input_, merge_, shared_);
   for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
     const schema::ObjectId table = in_target.a[old].kind == schema::Kind::kColumn ? in_target.a[old].parent : old;
     const schema::ObjectId id = in_target.matching.to_b[old];
@@ -304,15 +297,17 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     if (!oids.empty()) written.push_back(changes.b->display_name());
     written_oids.insert(oids.begin(), oids.end());
   }
-  if (const std::string shared = has_inserts && !input_.is_undo ? find_shared_addition(merge_) : ""; !shared.empty()) {
+  std::vector<std::string> shared = find_effects(input_, PartialEffect::Kind::kSharedChange, EffectsOf::kBothSides);
+  if (std::string text = has_inserts ? find_shared_change(merge_) : ""; !text.empty()) shared = {std::move(text)};
+  if (has_inserts && !input_.is_undo && !shared.empty()) {
     add_risk(input_, outcome,
              {.kind = kMissedRows,
               .message = fmt::format("both sides {}, so the same migration may have run on both, and the target may "
                                      "already have its own copies of rows that the source inserted",
-                                     shared),
+                                     shared[0]),
               .hint = "If the branch has no other rows to merge, the target is up to date. --schema-only merges only "
                       "the remaining schema changes.",
-              .causes = {shared}});
+              .causes = {shared[0]}});
   }
   const schema::CatalogIndex index(in_target.b);
   std::set<schema::ObjectId> migrated_tables;  // of the target
@@ -338,9 +333,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     migrated_tables.insert(object.parent);
   }
   if (!written.empty()) HELIUM_TRY(find_rewrites_of_target(written_oids, migrated_tables, texts));
-  for (const PartialEffect& effect : input_.partial_effects)
-    if (!effect.move.empty() && effect.branch_id == input_.target_branch_id && !written.empty())
-      texts.push_back(effect.move);
+  if (!written.empty()) texts.append_range(find_effects(input_, PartialEffect::Kind::kMove, EffectsOf::kTarget));
   if (texts.empty()) return {};
   add_risk(
       input_, outcome,

@@ -48,6 +48,7 @@ class MissedRows {
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);
   Result<std::string> describe_rewrite_of_target(schema::ObjectId id, const MigrationSigns& signs);
   void report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const;
+  void report_earlier_drops(Outcome& outcome) const;
 
   Session& target_;
   BaseRows& base_;

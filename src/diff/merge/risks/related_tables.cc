@@ -37,6 +37,11 @@ RelatedTables::RelatedTables(const schema::SchemaMerge& merge) : merge_(merge) {
     if (target[id].kind == Kind::kTable && !target[id].has("partition key") &&
         merge.merged().matching.to_b[id] != kNone)
       target_tables_[groups.group_of(target, id)].push_back(id);
+    if (target[id].detail("type") != "foreign table") continue;
+    for (const ObjectId parent : target[id].dependencies) {
+      if (target[parent].kind == Kind::kTable && !target[parent].has("partition key"))
+        groups_with_foreign_child_.insert(groups.group_of(target, parent));
+    }
   }
 }
 
@@ -46,6 +51,7 @@ size_t RelatedTables::group_of(uint32_t oid) const {
 
 bool RelatedTables::has_rows_elsewhere(uint32_t oid) const {
   const size_t group = group_of(oid);
+  if (groups_with_foreign_child_.contains(group)) return true;
   if (!target_tables_.contains(group)) return false;
   if (group == group_of_extensions_) return true;
   const ObjectId own = merge_.merged_object(source_tables_.at(oid).id);

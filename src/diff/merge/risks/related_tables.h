@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <set>
 #include <vector>
 
 #include "diff/schema/schema_merge.h"
@@ -38,6 +39,7 @@ class RelatedTables {
   std::map<schema::ObjectId, size_t> base_groups_;
   size_t group_of_extensions_ = 0;
   std::map<size_t, std::vector<schema::ObjectId>> target_tables_;  // By group. It has only those that can hold rows.
+  std::set<size_t> groups_with_foreign_child_;                     // in the target
 };
 
 }  // namespace helium::diff::merge

@@ -108,8 +108,9 @@ void check_compared_contents(const MergeInput& input, const Summary& summary, co
     const schema::Object& object = source.a[id];
     const schema::ObjectId now = source.matching.to_b[id];
     if (now == schema::kNone || !merge.selection().a[id]) continue;
-    if (object.kind == schema::Kind::kTable && object.has("unlogged") && !source.b[now].has("unlogged"))
-      add_unmerged_change(input, source.b.describe(now), "It was unlogged, so its rows are not compared.", outcome);
+    if (object.kind == schema::Kind::kTable && source.differs(id, "unlogged"))
+      add_unmerged_change(input, source.b.describe(now), "It is unlogged in one state, so its rows are not compared.",
+                          outcome);
   }
 }
 

@@ -262,6 +262,13 @@ class ScriptWriter {
       if (is_repair_ && entry.kind == "table")
         problems_.push_back({entry.name, "The rows of " + entry.name + " could not be read."});
     }
+    for (ObjectId id = 0; id < comparison_.a.size() && is_repair_; ++id) {
+      if (comparison_.a[id].kind != Kind::kTable || comparison_.matching.to_b[id] == kNone ||
+          !comparison_.differs(id, "unlogged"))
+        continue;
+      const std::string name = comparison_.a.full_name(id);
+      problems_.push_back({name, "Table " + name + " is unlogged in one state, so its rows were not compared."});
+    }
     plan_ = plan_rows(comparison_, tables_, moved_);
 
     options_.already_dropped = plan_.dropped_constraints;
