@@ -55,7 +55,7 @@ NLOHMANN_JSON_SERIALIZE_ENUM(PartialEffect::Kind, {{PartialEffect::Kind::kMigrat
                                                    {PartialEffect::Kind::kTakenRows, "taken_rows"},
                                                    {PartialEffect::Kind::kRepeatedRows, "repeated_rows"},
                                                    {PartialEffect::Kind::kMove, "move"},
-                                                   {PartialEffect::Kind::kSign, "sign"},
+                                                   {PartialEffect::Kind::kNewColumn, "new_column"},
                                                    {PartialEffect::Kind::kDrop, "drop"},
                                                    {PartialEffect::Kind::kSharedChange, "shared_change"},
                                                    {PartialEffect::Kind::kRemovedChild, "removed_child"}})

@@ -52,13 +52,13 @@ struct WriteCounts {
 struct PartialEffect {
   enum class Kind {
     kMigratedRows,  // A migration has written `writes` to the table.
+    kNewColumn,     // A migration has added the column `text` to the table, and has written no rows there.
     kTakenRows,     // A merge of some tables has taken the table's rows.
     kRepeatedRows,  // The latest migration has written to such a table.
     kMove,          // The schema was merged without the rows of the DataMove `text`, which are in the table.
-    kSign,          // A merge of some tables has taken the change `text`, which is a MigrationSigns::of_any_table.
-    kDrop,          // The same, and it has dropped a table or a column.
+    kDrop,          // A merge of some tables has dropped a table or a column. `text` is the MigrationSigns::drop.
     kSharedChange,  // Both sides had made the change `text`.
-    kRemovedChild,  // The partition or child `text` has left its tree.
+    kRemovedChild,  // The table has lost the partition or child `text`.
   };
 
   Kind kind = Kind::kMigratedRows;

@@ -261,9 +261,12 @@ Status MergeAttempt::run_own_migration() {
   HELIUM_TRY(lock_tables({}));
   activity_ = "run the migration";
   auto& xmins = shared_with_target_.xmins_before_migration.emplace();
-  HELIUM_ASSIGN(const std::string is_new, compares_rows
-                                              ? job_.base.describe_new_rows(session_, "pg_attribute", input_.fork)
-                                              : Result<std::string>("false"));
+  // The simple condition misses a transaction that was open at the fork, but needs no compute for the base.
+  const bool knows_fork = input_.fork && input_.fork->next_xid != 0;
+  Result<std::string> described =
+      knows_fork ? fmt::format("age(t.xmin) <= age('{}'::xid)", static_cast<uint32_t>(input_.fork->next_xid)) : "false";
+  if (compares_rows) described = job_.base.describe_new_rows(session_, "pg_attribute", input_.fork);
+  HELIUM_ASSIGN(const std::string is_new, std::move(described));
   HELIUM_ASSIGN(
       const std::vector<Row> columns,
       session_.query("SELECT attrelid, attnum, xmin FROM pg_attribute t WHERE attrelid >= 16384 AND attnum > 0 AND " +
@@ -315,7 +318,7 @@ Status MergeAttempt::plan_schema() {
     if (job_.base.is_missed()) return request_base();
   }
   schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, find_signs_of_source(input_, *schema_)));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, find_signs_of_source(input_, summary_, *schema_)));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
@@ -407,7 +410,8 @@ Status MergeAttempt::stage_tables() {
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
   check_partial_moves(input_, job_.partial_moves, outcome_);
-  check_removed_children(input_, summary_, migrated_.removed_children, outcome_);
+  check_removed_children(input_, migrated_.removed_children, find_removed_children(input_, summary_, *schema_),
+                         outcome_);
   migrated_.tables_with_inserts.merge(find_tables_with_migrated_keys(input_, schema_->target()));
   check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
   return {};

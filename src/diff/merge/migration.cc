@@ -1,5 +1,6 @@
 #include "diff/merge/migration.h"
 
+#include <map>
 #include <nlohmann/json.hpp>
 #include <ranges>
 #include <utility>
@@ -13,62 +14,86 @@
 namespace helium::diff::merge {
 namespace {
 
-// The partition tree that has the table of a partial effect, as it was before a migration.
-struct TreeOfEffect {
-  uint32_t root = 0;  // It is 0 if the table was renamed or dropped since the effect.
-  std::string files{};
-};
+// Lists the partial effects of a migration on the copy of the base. It reads the schema before and after the migration.
+class EffectsOfMigration {
+ public:
+  EffectsOfMigration(Session& session, const MergeInput& input) : session_(session), input_(input) {}
 
-Result<std::string> read_files(Session& session, uint32_t root) {
-  HELIUM_ASSIGN(
-      const Row row,
-      session.query_one("SELECT coalesce(array_agg(relfilenode ORDER BY oid), '{}') FROM pg_class WHERE oid = $1::oid "
-                        "OR oid IN (SELECT relid FROM pg_partition_tree($1::oid))",
-                        {std::to_string(root)}));
-  return row.text(0);
-}
-
-// Returns an element for each effect.
-Result<std::vector<TreeOfEffect>> read_trees(Session& session, const std::vector<PartialEffect>& effects) {
-  std::vector<TreeOfEffect> trees;
-  for (const PartialEffect& effect : effects) {
-    TreeOfEffect& tree = trees.emplace_back();
-    if (effect.kind != PartialEffect::Kind::kMove && effect.kind != PartialEffect::Kind::kTakenRows) continue;
-    HELIUM_ASSIGN(const std::vector<Row> found,
-                  session.query("SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) FROM pg_class c "
-                                "JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2",
-                                {effect.schema, effect.table}));
-    if (found.empty()) continue;
-    tree.root = found[0].oid(0);
-    HELIUM_ASSIGN(tree.files, read_files(session, tree.root));
-  }
-  return trees;
-}
-
-// A migration that writes to the table of a move is taken to complete that move.
-Status list_effects_of_migration(Session& session, const MergeInput& input, const std::vector<TreeOfEffect>& trees,
-                                 const MigrationEffects& migrated, Outcome& outcome) {
-  using enum PartialEffect::Kind;
-  for (size_t i = 0; i < trees.size(); ++i) {
-    PartialEffect effect = input.partial_effects[i];
-    const uint32_t root = trees[i].root;
-    bool is_written = root == 0 ? !migrated.written_tables.empty() : migrated.written_tables.contains(root);
-    if (effect.kind == kRepeatedRows || (effect.kind == kMove && is_written)) continue;
-    if (effect.kind == kTakenRows && root != 0) {  // A conversion writes a new file instead of rows.
-      HELIUM_ASSIGN(const std::string files, read_files(session, root));
-      is_written |= files != trees[i].files;
+  Status read_before() {
+    HELIUM_ASSIGN(const Row tables,
+                  session_.query_one("SELECT array_agg(oid), array_agg(relnatts) FROM pg_class "
+                                     "WHERE oid >= 16384 AND relkind IN ('r', 'p') AND NOT relispartition"));
+    column_counts_ = {tables.value(0), tables.value(1)};
+    for (const PartialEffect& effect : input_.partial_effects) {
+      if (effect.kind != PartialEffect::Kind::kTakenRows) continue;
+      HELIUM_ASSIGN(const std::vector<Row> found,
+                    session_.query("SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) FROM pg_class c "
+                                   "JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2",
+                                   {effect.schema, effect.table}));
+      if (found.empty()) continue;
+      HELIUM_ASSIGN(std::string files, read_files(found[0].oid(0)));
+      taken_trees_[effect.text] = {found[0].oid(0), std::move(files)};
     }
-    outcome.partial_effects.push_back(effect);
-    if (std::exchange(effect.kind, kRepeatedRows) == kTakenRows && is_written)
-      outcome.partial_effects.push_back(effect);
+    return {};
   }
-  for (const TableOutcome& table : outcome.tables | std::views::take(kMaxListEntries))
-    outcome.partial_effects.push_back(
-        {kMigratedRows, input.source.branch_id, "", table.schema, table.name, table.writes});
-  for (const std::string& child : migrated.removed_children | std::views::take(kMaxListEntries))
-    outcome.partial_effects.push_back({kRemovedChild, input.source.branch_id, child});
-  return {};
-}
+
+  Result<std::vector<PartialEffect>> list(const MigrationEffects& migrated,
+                                          const std::vector<TableOutcome>& written) const {
+    using enum PartialEffect::Kind;
+    const std::string& branch = input_.source.branch_id;
+    std::vector<PartialEffect> effects;
+    for (const PartialEffect& effect : input_.partial_effects) {
+      if (effect.kind == kRepeatedRows) continue;  // The merge of the previous migration has reported it.
+      effects.push_back(effect);
+      HELIUM_ASSIGN(const bool is_repeated,
+                    effect.kind == kTakenRows ? is_written(effect, migrated) : Result<bool>(false));
+      if (is_repeated) effects.back().kind = kRepeatedRows;
+    }
+    for (const TableOutcome& table : written | std::views::take(kMaxListEntries))
+      effects.push_back({kMigratedRows, branch, "", table.schema, table.name, table.writes});
+    for (const RemovedChild& child : migrated.removed_children | std::views::take(kMaxListEntries))
+      effects.push_back({kRemovedChild, branch, child.name, child.parent_schema, child.parent_name});
+    HELIUM_ASSIGN(
+        const std::vector<Row> columns,
+        session_.query(
+            "SELECT c.oid, attname, nspname, relname FROM unnest($1::oid[], $2::int[]) t (oid, count) "
+            "JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace "
+            "JOIN pg_attribute ON attrelid = c.oid AND attnum > count AND NOT attisdropped ORDER BY 1, attnum",
+            column_counts_));
+    for (const Row& column : columns | std::views::take(kMaxListEntries)) {
+      if (!migrated.written_tables.contains(column.oid(0)))
+        effects.push_back({kNewColumn, branch, column.text(1), column.text(2), column.text(3)});
+    }
+    return effects;
+  }
+
+ private:
+  struct Tree {
+    uint32_t root = 0;
+    std::string files;
+  };
+
+  Result<std::string> read_files(uint32_t root) const {
+    HELIUM_ASSIGN(const Row row,
+                  session_.query_one("SELECT coalesce(array_agg(relfilenode ORDER BY oid), '{}') FROM pg_class "
+                                     "WHERE oid = $1::oid OR oid IN (SELECT relid FROM pg_partition_tree($1::oid))",
+                                     {std::to_string(root)}));
+    return row.text(0);
+  }
+
+  // A conversion writes a new file instead of rows. A table that was renamed since the effect may be any table.
+  Result<bool> is_written(const PartialEffect& taken, const MigrationEffects& migrated) const {
+    if (!taken_trees_.contains(taken.text)) return !migrated.written_tables.empty();
+    const Tree& tree = taken_trees_.at(taken.text);
+    HELIUM_ASSIGN(const std::string files, read_files(tree.root));
+    return migrated.written_tables.contains(tree.root) || files != tree.files;
+  }
+
+  Session& session_;
+  const MergeInput& input_;
+  Values column_counts_;                     // an array of the tables' OIDs, and one of their numbers of columns
+  std::map<std::string, Tree> taken_trees_;  // by the text of the effect
+};
 
 }  // namespace
 
@@ -104,11 +129,11 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
     HELIUM_ASSIGN(
         const std::vector<Row> removed,
         session.query(
-            "SELECT DISTINCT name FROM unnest($1::oid[], $2::oid[], $3::text[]) link (parent, child, name) "
-            "JOIN pg_class c ON c.oid = parent "
+            "SELECT name, nspname, relname FROM unnest($1::oid[], $2::oid[], $3::text[]) link (parent, child, name) "
+            "JOIN pg_class c ON c.oid = parent JOIN pg_namespace n ON n.oid = relnamespace "
             "WHERE NOT EXISTS (SELECT FROM pg_inherits WHERE (inhparent, inhrelid) = (parent, child)) ORDER BY 1",
             {links.text(0), links.text(1), links.text(2)}));
-    for (const Row& child : removed) effects.removed_children.push_back(child.text(0));
+    for (const Row& child : removed) effects.removed_children.push_back({child.text(0), child.text(1), child.text(2)});
   }
   HELIUM_ASSIGN(
       const std::vector<Row> tables,
@@ -134,7 +159,8 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
   check_history(history, request, outcome);
   if (!outcome.problems.empty()) return to_json(outcome);
 
-  HELIUM_ASSIGN(const std::vector<TreeOfEffect> trees, read_trees(*session, input.partial_effects));
+  EffectsOfMigration partial_effects(*session, input);
+  HELIUM_TRY(partial_effects.read_before());
   const Result<MigrationEffects> effects = migrate(*session, input.migration, outcome);
   if (!effects) {
     std::optional<Problem> problem =
@@ -143,7 +169,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
     outcome.problems.push_back(std::move(*problem));
     return to_json(outcome);
   }
-  HELIUM_TRY(list_effects_of_migration(*session, input, trees, *effects, outcome));
+  HELIUM_ASSIGN(outcome.partial_effects, partial_effects.list(*effects, outcome.tables));
   HELIUM_ASSIGN(outcome.xid, record_merge(*session, request));
   HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(session->execute("COMMIT"));

@@ -14,10 +14,16 @@
 
 namespace helium::diff::merge {
 
+// A partition or a child that a remaining table has lost.
+struct RemovedChild {
+  std::string name;  // as in SQL
+  std::string parent_schema, parent_name;
+};
+
 struct MigrationEffects {
   std::vector<std::string> changed_objects;                // each with its type, and whether it exists afterwards
   std::set<uint32_t> written_tables, tables_with_inserts;  // their OIDs, or those of their roots
-  std::vector<std::string> removed_children;  // the partitions and children that a remaining table has lost
+  std::vector<RemovedChild> removed_children;
 };
 
 // Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.

@@ -262,7 +262,6 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
   auto& [a, b, matching] = comparison;
   if (!fork) return;
   std::set<ObjectId> tables, with_other_default;  // Setting a default or an identity also writes the column's row.
-  std::set<ObjectId> rewritten_in_a;  // the roots in A of the tables that have got another file there since the fork
   for (const Catalog* catalog : {&a, &b}) {
     for (ObjectId id = 0; id < catalog->size(); ++id) {
       const Object& each = (*catalog)[id];
@@ -285,20 +284,16 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
       if (comparison.differs(old, "link") || comparison.differs(old, "partition bound")) tables.insert(id);
     }
   }
-  for (ObjectId id = 0; id < a.size(); ++id) {
-    const uint64_t file = a[id].kind == Kind::kTable ? std::strtoull(a[id].detail("file").c_str(), nullptr, 10) : 0;
-    if (file >= fork->next_oid && file != a[id].oid) rewritten_in_a.insert(a.root_of(id));
-  }
   for (ObjectId id = 0; id < b.size(); ++id) {
     const ObjectId old = matching.to_a[id];
     if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
-        a[old].detail("xmin") == b[id].detail("xmin") || comparison.differs(old, "type"))
+        comparison.differs(old, "type"))
       continue;
-    if (!is_unchanged_since(*fork, a[old])) {
-      b.objects[id].details["rewritten"] =
-          rewritten_in_a.contains(a.root_of(a[old].parent)) ? "perhaps on both sides" : "perhaps";
+    if (!is_unchanged_since(*fork, a[old])) {  // Both sides use the same transaction ids after their fork.
+      b.objects[id].details["rewritten"] = "perhaps on both sides";
       continue;
     }
+    if (a[old].detail("xmin") == b[id].detail("xmin")) continue;
     // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
     const bool has_other_cause = with_other_default.contains(id) || comparison.is_renamed(old) ||
                                  a[old].has_detail("missing") != b[id].has_detail("missing") ||

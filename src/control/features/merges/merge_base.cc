@@ -217,8 +217,10 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     MergeBase& base = added.base;
     base.state =
         retained_name(tenant, state, base.request_id.empty() ? TimelineId() : records[base.request_id].snapshot);
-    for (const auto& [id, record] : records)
-      if (!record.origin.empty() && record.merged[0] == state) base.partial_effects = record.partial_effects;
+    for (const auto& [id, record] : records) {
+      if (record.origin.empty() ? id == base.request_id : record.merged[0] == state)
+        base.partial_effects = record.partial_effects;
+    }
     base.is_in_source = lineage_has(source_lineage, state);
     base.is_in_target = lineage_has(target_lineage, state);
     if (!base.is_in_source) base.to_source = in_source.tip->identities_to_head();

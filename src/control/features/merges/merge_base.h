@@ -54,11 +54,11 @@ struct MergeRecord {
   TimelineId snapshot{};              // The hidden snapshot of that state. It may no longer exist.
   std::set<std::string> contained{};  // The merges that the state has rows for.
   Identities to_target{};
+  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
   // These are set if the merge took only a part of its source, which is `origin`.
   Lineage origin{};
   std::set<std::string> in_origin{};  // as `contained`
   Identities to_origin{};
-  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
 };
 HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
                        (target_timeline_id, target_timeline), merged_at, target_lsn, merged,

@@ -150,7 +150,14 @@ MergeRecord record_of(const MergeRequest& request) {
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
                      .to_target = request.identities};
-  if (!request.is_partial_merge()) return record;
+  if (!request.is_partial_merge()) {
+    // The rest of the target's changes is still not merged. This merge has compared the rows of its migrations.
+    for (const json& effect : plan.partial_effects) {
+      if (effect.at("branch_id") == request.target_branch_id && effect.value("kind", "") != "migrated_rows")
+        record.partial_effects.push_back(effect);
+    }
+    return record;
+  }
   record.origin = std::exchange(record.merged, plan.copy.lineage);
   record.snapshot = plan.copy.state.timeline;
   record.in_origin = std::exchange(record.contained, plan.in_base);

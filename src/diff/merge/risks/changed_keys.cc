@@ -7,7 +7,6 @@
 #include "common/base/text/json.h"
 #include "diff/base/queries.h"
 #include "diff/merge/risks/keys_reused_in_target.h"
-#include "diff/merge/risks/partial_effects.h"
 #include "diff/merge/risks/related_tables.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
@@ -354,20 +353,19 @@ void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>
             .causes = pairs});
 }
 
-void check_removed_children(const MergeInput& input, const Summary& summary, std::vector<std::string> removed_children,
-                            Outcome& outcome) {
-  if (!input.merges_rows || input.is_target_base) return;
-  const char* const subject =
-      removed_children.empty() ? "an earlier merge has detached or dropped" : "the migration detaches or drops";
-  if (removed_children.empty() &&
-      std::ranges::any_of(summary.tables, [](const DiffTable& table) { return table.updated + table.deleted > 0; }))
-    removed_children = find_effects(input, PartialEffect::Kind::kRemovedChild, EffectsOf::kBothSides);
-  if (removed_children.empty()) return;
-  add_changed_key(input, removed_children[0],
-                  fmt::format("{} {}, so the merge cannot tell whether a row has moved between there and the parent's "
-                              "other tables, and could keep a deleted row",
-                              subject, list_briefly(removed_children)),
-                  outcome);
+void check_removed_children(const MergeInput& input, const std::vector<RemovedChild>& of_migration,
+                            const std::vector<std::string>& of_earlier_merges, Outcome& outcome) {
+  std::vector<std::string> names = of_migration.empty() ? of_earlier_merges : std::vector<std::string>();
+  for (const RemovedChild& child : of_migration)
+    if (!std::ranges::contains(names, child.name)) names.push_back(child.name);
+  if (names.empty() || !input.merges_rows || input.is_target_base) return;
+  add_changed_key(
+      input, names[0],
+      fmt::format("{} {}, so the merge cannot tell whether a row has moved between there and the parent's "
+                  "other tables, and could keep a deleted row",
+                  of_migration.empty() ? "an earlier merge has detached or dropped" : "the migration detaches or drops",
+                  list_briefly(names)),
+      outcome);
 }
 
 void check_keys_of_migration(const MergeInput& input, const schema::Catalog& target,

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "diff/merge/merge_input.h"
+#include "diff/merge/migration.h"
 #include "diff/merge/outcome.h"
 #include "diff/merge/risks/base_rows.h"
 #include "diff/merge/rows/staged_table.h"
@@ -33,10 +34,10 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
 // pure.
 void check_partial_moves(const MergeInput& input, const std::vector<PartialMove>& moves, Outcome& outcome);
 
-// A table that a migration or a partial merge has removed from its parent is no longer related to the others in the
-// base. `removed_children` are those of this merge's MigrationEffects. It is pure.
-void check_removed_children(const MergeInput& input, const Summary& summary, std::vector<std::string> removed_children,
-                            Outcome& outcome);
+// A table that this merge's migration or an earlier partial merge has removed from its parent is no longer related to
+// the others in the base. It is pure.
+void check_removed_children(const MergeInput& input, const std::vector<RemovedChild>& of_migration,
+                            const std::vector<std::string>& of_earlier_merges, Outcome& outcome);
 
 // A migration's new rows can get other serial keys in the target than they had in the source. This checks that the
 // source's other rows neither change nor refer to such rows. `tables_with_inserts` are OIDs in `target`. It is pure.

@@ -23,7 +23,7 @@ class MoveFinder {
         index_(source_) {}
 
   Result<DataMoves> run() && {
-    result_.drops_data = signs_.drops_data;
+    result_.drops_data = !signs_.drop.empty();
     result_.may_convert = !signs_.retyped_columns.empty() || !signs_.rewritten_columns.empty();
     for (const ObjectId column : signs_.columns_with_new_sequence)
       add(DataMove::Kind::kConverted, in_base(source_[column].parent), "gave a new sequence to", column);
@@ -51,6 +51,8 @@ class MoveFinder {
 
  private:
   ObjectId in_base(ObjectId id) const { return comparison_.matching.to_a[id]; }
+
+  bool is_new_column(ObjectId id) const { return in_base(id) == kNone || signs_.columns_of_migrations.contains(id); }
 
   void add(DataMove::Kind kind, ObjectId base_table, const std::string& verb, ObjectId id) {
     result_.moves.push_back({kind, base_table, verb + " " + source_.describe(id),
@@ -93,20 +95,20 @@ class MoveFinder {
         if (is_suspect) result_.converted_columns.insert(id);
         continue;
       }
-      if (in_base(id) == kNone || signs_.retyped_columns.contains(id) || signs_.rewritten_columns.contains(id) ||
+      if (is_new_column(id) || signs_.retyped_columns.contains(id) || signs_.rewritten_columns.contains(id) ||
           (signs_.has_replaced_enum && !source_[id].dependencies.empty()))
         watched[i] = id;
     }
     HELIUM_ASSIGN(const std::set<ObjectId> changed, find_changed_columns(changes, std::move(watched)));
     for (const ObjectId column : changed) {
-      if (in_base(column) == kNone) add(DataMove::Kind::kFilled, in_base(table), "filled", column);
-      if (in_base(column) != kNone) result_.converted_columns.insert(column);
+      if (is_new_column(column)) add(DataMove::Kind::kFilled, in_base(table), "filled", column);
+      if (!is_new_column(column) || signs_.retyped_columns.contains(column)) result_.converted_columns.insert(column);
     }
     const std::string& change = signs_.of(table);
     const bool is_converted =
         std::ranges::any_of(changed, [&](ObjectId id) { return signs_.retyped_columns.contains(id); });
     if (!change.empty() && result_.moves.size() == earlier_moves && !is_converted &&
-        (changes.updated + changes.deleted > 0 || signs_.drops_data || signs_.drops_other_data))
+        (changes.updated + changes.deleted > 0 || result_.drops_data || signs_.drops_other_data))
       add(DataMove::Kind::kChangedRows, in_base(table), change + " and rows of", table);
     return {};
   }

@@ -60,20 +60,24 @@ Result<Row> count_new_rows(Session& session, const Relation& table, const DiffTa
                   fmt::join(present, ", "), quote_qualified(table.schema, table.name), except));
 }
 
-// The source may have deleted a row before it dropped the table, and that delete would miss the row in another table.
-// `added` is the number from count_new_rows().
+// The source may have deleted a row before it dropped the table, and that delete would miss the row in another table of
+// its tree. Or it may have copied the rows to a table that this merge leaves out, and the next merge would no longer
+// see the target's deletes. `added` is the number from count_new_rows().
 Status check_moved_rows(Session& session, const MergeInput& input, const Relation& table, const DiffTable& changes,
-                        int64_t added, Outcome& outcome) {
+                        int64_t added, bool is_in_tree, Outcome& outcome) {
   HELIUM_ASSIGN(const Row all,
                 session.query_one("SELECT count(*) FROM ONLY " + quote_qualified(table.schema, table.name)));
   if (std::cmp_greater_equal(all.number(0) - added, changes.deleted)) return {};
   add_risk(
       input, outcome,
-      {.kind = "changed_key",
-       .message = fmt::format("the target has changed or removed rows of table {}, which the merge drops, and may have "
-                              "moved them to another table of the same tree, where they would remain",
-                              table.display_name()),
-       .hint = "Find those rows with 'helium diff', and delete them in the target if they should not remain.",
+      {.kind = is_in_tree ? "changed_key" : "missed_rows",
+       .message = fmt::format(
+           "the target has changed or removed rows of table {}, which the merge drops, and {}", table.display_name(),
+           is_in_tree ? "may have moved them to another table of the same tree, where they would remain"
+                      : "the source may have copied their old versions to a table that the merge leaves out"),
+       .hint = is_in_tree
+                   ? "Find those rows with 'helium diff', and delete them in the target if they should not remain."
+                   : "Pass the branch's SQL with --migration FILE, so that it runs on the target's own rows.",
        .object = table.display_name()});
   return {};
 }
@@ -139,8 +143,9 @@ Status check_tables_dropped_in_source(Session& session, const MergeInput& input,
     if (changes) HELIUM_TRY(copy_deleted_rows(session, diff, *changes));
     HELIUM_ASSIGN(const Row added, count_new_rows(session, table, changes));
     if (changes) HELIUM_TRY(session.execute("DROP TABLE pg_temp.helium_merge_base"));
-    if (changes && input.merges_rows && related.has_remaining_table(id))
-      HELIUM_TRY(check_moved_rows(session, input, table, *changes, added.number(0), outcome));
+    const bool is_in_tree = input.merges_rows && related.has_remaining_table(id);
+    if (changes && (is_in_tree || (!diff.summary().table_filters.empty() && !input.is_undo)))
+      HELIUM_TRY(check_moved_rows(session, input, table, *changes, added.number(0), is_in_tree, outcome));
     if (added.number(0) == 0) continue;
     const TableConflict conflict{.kind = "table_dropped_in_source",
                                  .count = added.number(0),

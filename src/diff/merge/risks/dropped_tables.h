@@ -22,6 +22,7 @@ Result<std::vector<Lock>> prepare_checks_of_dropped_data(BaseRows& base, const s
 
 // Adds a conflict for each table or partition that the source dropped, and in which the target has rows that the base
 // did not have. If rows of the base are missing there and may be in a related table, it adds the risk "changed_key".
+// If they are missing and the merge leaves other tables out, it adds "missed_rows".
 // No script may have run yet. Errors: those of the session and of the files.
 Status check_tables_dropped_in_source(Session& session, const MergeInput& input, const DiffReader& diff,
                                       const schema::SchemaMerge& merge, ConflictLog& log, Outcome& outcome);

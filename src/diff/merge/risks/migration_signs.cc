@@ -35,7 +35,7 @@ struct SignFinder {
     if (now == kNone) {
       const bool has_data = (object.kind == Kind::kTable && object.link == kNone) ||
                             (is_column && comparison.matching.to_b[object.parent] != kNone);
-      signs.drops_data |= has_data;
+      if (has_data) signs.drop = "dropped " + base.describe(id);
       if (has_data || object.kind == Kind::kEnumValue) signs.of_any_table = "dropped " + base.describe(id);
       signs.has_replaced_enum |= object.kind == Kind::kEnumValue;
       return;

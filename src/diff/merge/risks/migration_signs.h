@@ -19,7 +19,9 @@ struct MigrationSigns {
   std::set<schema::ObjectId> retyped_columns, columns_with_new_sequence;
   // These have kept their type. The value is false if they count as converted only together with changed values.
   std::map<schema::ObjectId, bool> rewritten_columns;
-  bool drops_data = false;        // A table or a column was dropped.
+  std::set<schema::ObjectId>
+      columns_of_migrations;      // They count as new, although a migration has added them to the base.
+  std::string drop;               // It is set if a table or a column was dropped.
   bool drops_other_data = false;  // One was dropped that this merge leaves out, or that an earlier one has taken.
   bool has_replaced_enum = false;
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "diff/base/queries.h"
 #include "diff/merge/risks/partial_effects.h"
@@ -43,16 +44,43 @@ bool is_new_code(const schema::SchemaMerge& merge, schema::ObjectId id) {
 }  // namespace
 
 Status MissedRows::check(Outcome& outcome) {
-  if (!input_.migration.empty() && !input_.merges_rows) return {};
-  if (!input_.merges_rows) {
-    check_schema_without_rows(outcome);
-    return {};
-  }
+  if (!input_.merges_rows && input_.migration.empty()) check_schema_without_rows(outcome);
   if (input_.is_target_base || input_.bug == MergeBug::kIgnoresDataMoves) return {};
-  HELIUM_TRY(check_moves_of_source(outcome));
-  HELIUM_TRY(check_moves_of_target(outcome));
-  const bool has_risk = !outcome.problems.empty() || !outcome.accepted.empty();
-  return has_risk || input_.is_undo ? Status() : warn_of_statements(outcome);
+  if (input_.merges_rows) {
+    HELIUM_TRY(check_moves_of_source(outcome));
+    HELIUM_TRY(check_moves_of_target(outcome));
+  }
+  if (!outcome.problems.empty() || !outcome.accepted.empty() || input_.is_undo) return {};
+  HELIUM_TRY(check_hidden_conversions(outcome));
+  return input_.merges_rows ? warn_of_statements(outcome) : Status();
+}
+
+// If a column was altered in the base, later merges take the target's changes of it up to this merge for shared ones.
+// So they would not see a conversion that this merge lets pass.
+Status MissedRows::check_hidden_conversions(Outcome& outcome) {
+  const schema::Comparison &source = merge_.source(), &in_target = merge_.target();
+  const MigrationSigns signs = find_migration_signs(in_target, shared_);
+  std::vector<std::string> texts;
+  for (const schema::ObjectId id : signs.rewritten_columns | std::views::keys) {
+    const schema::ObjectId old = in_target.matching.to_a[id], in_source = source.matching.to_b[old];
+    if (in_source == schema::kNone) continue;
+    const bool is_altered_by_source = input_.migration.empty() && merge_.selection().a[old] &&
+                                      source.a[old].detail("xmin") != source.b[in_source].detail("xmin");
+    if (!is_altered_by_source && in_target.b[id].detail("rewritten") != "perhaps on both sides") continue;
+    HELIUM_ASSIGN(std::string text, describe_rewrite_of_target(id, signs));
+    if (!text.empty()) texts.push_back(std::move(text));
+  }
+  if (texts.empty()) return {};
+  add_risk(
+      input_, outcome,
+      {.kind = kMissedRows,
+       .message = fmt::format("the target {}, which the source has altered too, so later merges could not tell "
+                              "that the source's rows lack this conversion",
+                              list_briefly(texts)),
+       .hint =
+           "Run the target's conversion on the source first, by merging in the other direction with --migration FILE.",
+       .causes = texts});
+  return {};
 }
 
 // An UPDATE of a migration looks like one of the application, and leaves no trace at all if no row of the source has
@@ -115,7 +143,7 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
 
 // An undo runs no statements of a user, so only its conversions and its moves between partitions can miss rows.
 Status MissedRows::check_moves_of_source(Outcome& outcome) {
-  texts_ = find_effects(input_, PartialEffect::Kind::kMove, EffectsOf::kSource);
+  texts_ = find_moves_of_source(input_, summary_, merge_);
   bool may_read_any_table = !texts_.empty();
   for (const DataMove& move : moves_.moves) {
     const bool is_conversion = move.kind == DataMove::Kind::kRetyped || move.kind == DataMove::Kind::kConverted;
@@ -134,7 +162,6 @@ Status MissedRows::check_moves_of_source(Outcome& outcome) {
   if (may_read_any_table) {
     HELIUM_ASSIGN(const std::vector<schema::ObjectId> written, base_.find_written_tables(target_, merge_.target()));
     report_moves_of_source(written, outcome);
-    if (written.empty()) report_earlier_drops(outcome);
     if (!outcome.problems.empty()) return {};
     for (const schema::ObjectId table : written) tables_.erase(table);
     // The copy of a table that the source has dropped must not miss the last writes either.
@@ -193,20 +220,6 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts, or of a later column of its table, looks the same.",
        .object = names[0],
        .causes = causes});
-}
-
-// The source's statements may have read what an earlier merge has dropped, and the target may have changed it before.
-void MissedRows::report_earlier_drops(Outcome& outcome) const {
-  const std::vector<std::string> drops = find_effects(input_, PartialEffect::Kind::kDrop, EffectsOf::kSource);
-  if (drops.empty()) return;
-  add_risk(
-      input_, outcome,
-      {.kind = kMissedRows,
-       .message = fmt::format("the source {}, which may have missed rows that the target wrote before an earlier "
-                              "merge of some tables {}",
-                              list_briefly(texts_), list_briefly(drops)),
-       .hint = "Undo that merge if the target had changed what it dropped. 'helium diff' shows the target's changes.",
-       .causes = texts_});
 }
 
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.
@@ -297,7 +310,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     if (!oids.empty()) written.push_back(changes.b->display_name());
     written_oids.insert(oids.begin(), oids.end());
   }
-  std::vector<std::string> shared = find_effects(input_, PartialEffect::Kind::kSharedChange, EffectsOf::kBothSides);
+  std::vector<std::string> shared = find_earlier_shared_changes(input_, summary_);
   if (std::string text = has_inserts ? find_shared_change(merge_) : ""; !text.empty()) shared = {std::move(text)};
   if (has_inserts && !input_.is_undo && !shared.empty()) {
     add_risk(input_, outcome,
@@ -333,7 +346,10 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     migrated_tables.insert(object.parent);
   }
   if (!written.empty()) HELIUM_TRY(find_rewrites_of_target(written_oids, migrated_tables, texts));
-  if (!written.empty()) texts.append_range(find_effects(input_, PartialEffect::Kind::kMove, EffectsOf::kTarget));
+  if (!written.empty()) {
+    HELIUM_ASSIGN(const std::vector<std::string> left_out, find_moves_of_target(target_, base_, input_, merge_));
+    texts.append_range(left_out);
+  }
   if (texts.empty()) return {};
   add_risk(
       input_, outcome,

@@ -39,6 +39,7 @@ class MissedRows {
   std::vector<Lock> locks() const;
 
  private:
+  Status check_hidden_conversions(Outcome& outcome);
   Status check_moves_of_source(Outcome& outcome);
   Status check_moves_of_target(Outcome& outcome);
   Status find_rewrites_of_target(const std::set<uint32_t>& written_oids,
@@ -48,7 +49,6 @@ class MissedRows {
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);
   Result<std::string> describe_rewrite_of_target(schema::ObjectId id, const MigrationSigns& signs);
   void report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const;
-  void report_earlier_drops(Outcome& outcome) const;
 
   Session& target_;
   BaseRows& base_;

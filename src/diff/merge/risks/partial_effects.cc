@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <ranges>
 
 #include "diff/schema/table_groups.h"
@@ -29,13 +30,34 @@ bool may_revert(const PartialEffect& effect, const MergeInput& input, const Summ
   });
 }
 
-void add_earlier_signs(const MergeInput& input, EffectsOf side, MigrationSigns& signs) {
-  for (const PartialEffect::Kind kind : {PartialEffect::Kind::kDrop, PartialEffect::Kind::kSign}) {
-    for (const std::string& text : find_effects(input, kind, side)) {
-      if (signs.of_any_table.empty()) signs.of_any_table = text;
-      signs.drops_other_data |= kind == PartialEffect::Kind::kDrop;
-    }
-  }
+bool is_of_target(const MergeInput& input, const PartialEffect& effect) {
+  return effect.branch_id == input.target_branch_id;
+}
+
+// Returns true if this is a merge of some tables, and merges after the effect have taken the rows of all of them. Those
+// merges have reported the effect, and it does not concern later rows. `effect` is an element of the input's list.
+bool is_settled(const MergeInput& input, const Summary& summary, const PartialEffect& effect) {
+  const auto later = input.partial_effects | std::views::drop(&effect - input.partial_effects.data());
+  return !summary.table_filters.empty() && std::ranges::all_of(summary.tables, [&](const DiffTable& changes) {
+    return std::ranges::any_of(later, [&](const PartialEffect& each) {
+      return each.kind == PartialEffect::Kind::kTakenRows && each.branch_id == input.source.branch_id &&
+             each.text == changes.relation().display_name();
+    });
+  });
+}
+
+void add_drop(const std::string& text, MigrationSigns& signs) {
+  if (signs.of_any_table.empty()) signs.of_any_table = text;
+  signs.drops_other_data = true;
+}
+
+// Returns kNone if either the base or the source lacks the column.
+schema::ObjectId find_column_in_source(const PartialEffect& effect, const schema::Comparison& source,
+                                       const schema::CatalogIndex& base_index) {
+  const schema::ObjectId table = find_table_of(effect, source.a);
+  const schema::ObjectId column =
+      table == schema::kNone ? schema::kNone : base_index.find_part(table, schema::Kind::kColumn, effect.text);
+  return column == schema::kNone ? schema::kNone : source.matching.to_b[column];
 }
 
 }  // namespace
@@ -45,60 +67,122 @@ std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const S
   using enum PartialEffect::Kind;
   const schema::Comparison& source = merge.source();
   std::vector<PartialEffect> effects = input.partial_effects;
-  const auto add = [&](PartialEffect::Kind kind, std::string text, const Relation& table = {}) {
-    PartialEffect effect{kind, input.source.branch_id, std::move(text), table.schema, table.name};
-    if (!std::ranges::contains(effects, effect)) effects.push_back(std::move(effect));
+  // The list is in the order of the merges. `table` is one of the source, or kNone.
+  const auto add = [&](PartialEffect::Kind kind, std::string text, schema::ObjectId table = schema::kNone) {
+    PartialEffect effect{kind, input.source.branch_id, std::move(text)};
+    if (table != schema::kNone) {
+      effect.schema = source.b[source.b.schema_of(table)].name;
+      effect.table = source.b[table].name;
+    }
+    std::erase(effects, effect);
+    effects.push_back(std::move(effect));
   };
   const bool has_some_tables = !summary.table_filters.empty();
   if (has_some_tables) {
     const MigrationSigns signs = find_migration_signs(source, {input.base_request_id}, &merge.selection());
-    if (!signs.of_any_table.empty()) add(signs.drops_data ? kDrop : kSign, signs.of_any_table);
+    if (!signs.drop.empty()) add(kDrop, signs.drop);
   }
-  bool may_leave_inserts = has_some_tables;
-  for (const DiffTable& changes : summary.tables) {
-    may_leave_inserts |= changes.inserted > 0;
-    if (input.merges_rows && changes.b) add(kTakenRows, changes.b->display_name(), *changes.b);
-  }
-  if (const std::string shared = find_shared_change(merge); may_leave_inserts && !shared.empty())
+  const bool has_inserts = std::ranges::any_of(summary.tables, [](const DiffTable& each) { return each.inserted > 0; });
+  if (const std::string shared = find_shared_change(merge); (has_some_tables || has_inserts) && !shared.empty())
     add(kSharedChange, shared);
-  for (const DataMove& move : moves.moves | std::views::take(input.merges_rows ? 0 : kMaxListEntries)) {
-    const schema::ObjectId table = move.source_table;
-    if (move.kind == DataMove::Kind::kRetyped) continue;
-    add(kMove, move.text,
-        table == schema::kNone
-            ? Relation()
-            : Relation{.schema = source.b[source.b.schema_of(table)].name, .name = source.b[table].name});
-  }
+  for (const DiffTable& changes : summary.tables)
+    if (input.merges_rows && changes.b)
+      add(kTakenRows, changes.b->display_name(), source.b.find_relation(changes.b->oid));
+  for (const DataMove& move : moves.moves | std::views::take(kMaxListEntries))
+    if (!input.merges_rows && move.kind != DataMove::Kind::kRetyped) add(kMove, move.text, move.source_table);
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
-    if (source.a[id].kind == schema::Kind::kTable && merge.selection().a[id] &&
-        source.matching.to_b[id] != schema::kNone && !schema::find_lost_ancestors(source, id).empty())
-      add(kRemovedChild, source.a.full_name(id));
+    if (source.a[id].kind != schema::Kind::kTable || !merge.selection().a[id] ||
+        source.matching.to_b[id] == schema::kNone)
+      continue;
+    for (const schema::ObjectId ancestor : schema::find_lost_ancestors(source, id))
+      add(kRemovedChild, source.b.full_name(source.matching.to_b[id]), source.matching.to_b[ancestor]);
   }
   return effects;
 }
 
-std::vector<std::string> find_effects(const MergeInput& input, PartialEffect::Kind kind, EffectsOf side) {
+// A migration that has completed a move has also run on the copy, so the table no longer differs from it.
+std::vector<std::string> find_moves_of_source(const MergeInput& input, const Summary& summary,
+                                              const schema::SchemaMerge& merge) {
+  const schema::Catalog& base = merge.source().a;
   std::vector<std::string> texts;
   for (const PartialEffect& effect : input.partial_effects) {
-    const EffectsOf own = effect.branch_id == input.target_branch_id ? EffectsOf::kTarget : EffectsOf::kSource;
-    if (effect.kind == kind && (side == EffectsOf::kBothSides || side == own)) texts.push_back(effect.text);
+    if (effect.kind != PartialEffect::Kind::kMove || is_of_target(input, effect)) continue;
+    const schema::ObjectId table = find_table_of(effect, base);
+    const auto has_its_rows = [&](const DiffTable& changes) {
+      const schema::ObjectId id = changes.a ? base.find_relation(changes.a->oid) : schema::kNone;
+      return id != schema::kNone && base.root_of(id) == base.root_of(table);
+    };
+    if (table == schema::kNone || std::ranges::any_of(summary.tables, has_its_rows)) texts.push_back(effect.text);
   }
   return texts;
 }
 
-MigrationSigns find_signs_of_source(const MergeInput& input, const schema::SchemaMerge& merge) {
-  MigrationSigns signs = find_migration_signs(merge.source(), {input.base_request_id}, &merge.selection());
-  const MigrationSigns all = find_migration_signs(merge.source(), {input.base_request_id});
-  if (signs.of_any_table.empty()) signs.of_any_table = all.of_any_table;
-  signs.drops_other_data = all.drops_data && !signs.drops_data;
-  add_earlier_signs(input, EffectsOf::kSource, signs);
+Result<std::vector<std::string>> find_moves_of_target(Session& target, BaseRows& base, const MergeInput& input,
+                                                      const schema::SchemaMerge& merge) {
+  std::vector<std::string> texts;
+  for (const PartialEffect& effect : input.partial_effects) {
+    if (effect.kind != PartialEffect::Kind::kMove || !is_of_target(input, effect)) continue;
+    const schema::ObjectId table = find_table_of(effect, merge.target().a);
+    HELIUM_ASSIGN(const bool is_unchanged, table == schema::kNone
+                                               ? Result<bool>(false)
+                                               : base.is_table_unchanged(target, merge.target(), table));
+    if (!is_unchanged) texts.push_back(effect.text);
+  }
+  return texts;
+}
+
+std::vector<std::string> find_earlier_shared_changes(const MergeInput& input, const Summary& summary) {
+  std::vector<std::string> texts;
+  for (const PartialEffect& effect : input.partial_effects) {
+    if (effect.kind == PartialEffect::Kind::kSharedChange && !is_settled(input, summary, effect))
+      texts.push_back(effect.text);
+  }
+  return texts;
+}
+
+std::vector<std::string> find_removed_children(const MergeInput& input, const Summary& summary,
+                                               const schema::SchemaMerge& merge) {
+  const schema::Catalog& base = merge.source().a;
+  std::optional<schema::TableGroups> groups;
+  std::vector<std::string> texts;
+  for (const PartialEffect& effect : input.partial_effects) {
+    if (effect.kind != PartialEffect::Kind::kRemovedChild || std::ranges::contains(texts, effect.text)) continue;
+    if (!groups) groups.emplace({&merge.source()});
+    const schema::ObjectId parent = find_table_of(effect, base);
+    const auto may_miss_a_row = [&](const DiffTable& changes) {
+      if (!changes.a || changes.updated + changes.deleted == 0) return false;
+      const schema::ObjectId id = base.find_relation(changes.a->oid);
+      return parent == schema::kNone || groups->group_of(base, id) == groups->group_of(base, parent) ||
+             (id != schema::kNone && base.full_name(id) == effect.text);
+    };
+    if (std::ranges::any_of(summary.tables, may_miss_a_row)) texts.push_back(effect.text);
+  }
+  return texts;
+}
+
+MigrationSigns find_signs_of_source(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge) {
+  const schema::Comparison& source = merge.source();
+  MigrationSigns signs = find_migration_signs(source, {input.base_request_id}, &merge.selection());
+  if (!summary.table_filters.empty()) {
+    const MigrationSigns all = find_migration_signs(source, {input.base_request_id});
+    if (!all.drop.empty()) add_drop(all.drop, signs);
+  }
+  std::optional<schema::CatalogIndex> base_index;
+  for (const PartialEffect& effect : input.partial_effects) {
+    if (is_of_target(input, effect) || is_settled(input, summary, effect)) continue;
+    if (effect.kind == PartialEffect::Kind::kDrop) add_drop(effect.text, signs);
+    if (effect.kind != PartialEffect::Kind::kNewColumn) continue;
+    if (!base_index) base_index.emplace(source.a);
+    signs.columns_of_migrations.insert(find_column_in_source(effect, source, *base_index));
+  }
   return signs;
 }
 
 MigrationSigns find_signs_of_target(const MergeInput& input, const schema::SchemaMerge& merge,
                                     const SharedChanges& shared) {
   MigrationSigns signs = find_migration_signs(merge.target(), shared);
-  add_earlier_signs(input, EffectsOf::kTarget, signs);
+  for (const PartialEffect& effect : input.partial_effects)
+    if (effect.kind == PartialEffect::Kind::kDrop && is_of_target(input, effect)) add_drop(effect.text, signs);
   return signs;
 }
 
@@ -109,8 +193,8 @@ Status check_migrated_rows(Session& target, BaseRows& base, const MergeInput& in
     if (effect.kind != PartialEffect::Kind::kMigratedRows || !input.merges_rows) continue;
     const schema::ObjectId table = find_table_of(effect, merge.target().a);
     if (table == schema::kNone) continue;
-    bool differs = effect.branch_id != input.target_branch_id && may_revert(effect, input, summary);
-    if (!differs && effect.branch_id == input.target_branch_id && input.migration.empty()) {
+    bool differs = !is_of_target(input, effect) && may_revert(effect, input, summary);
+    if (!differs && is_of_target(input, effect) && input.migration.empty()) {
       HELIUM_ASSIGN(const bool is_unchanged, base.is_table_unchanged(target, merge.target(), table));
       differs = !is_unchanged;
     }
@@ -130,7 +214,9 @@ Status check_migrated_rows(Session& target, BaseRows& base, const MergeInput& in
 }
 
 void check_repeated_rows(const MergeInput& input, Outcome& outcome) {
-  const std::vector<std::string> names = find_effects(input, PartialEffect::Kind::kRepeatedRows, EffectsOf::kBothSides);
+  std::vector<std::string> names;
+  for (const PartialEffect& effect : input.partial_effects)
+    if (effect.kind == PartialEffect::Kind::kRepeatedRows) names.push_back(effect.text);
   if (names.empty() || input.migration.empty()) return;
   add_risk(
       input, outcome,

@@ -3,7 +3,7 @@
 // which may be the only signs of a migration. So each partial merge records its effects, and later merges use them to
 // stop where one merge of everything would have stopped.
 //
-// All functions but check_migrated_rows() are pure.
+// The functions that take no session are pure.
 
 #pragma once
 
@@ -22,14 +22,22 @@ namespace helium::diff::merge {
 std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const Summary& summary,
                                                 const schema::SchemaMerge& merge, const DataMoves& moves);
 
-enum class EffectsOf { kSource, kTarget, kBothSides };
+// The functions below return the texts of effects. An effect of a third branch counts as the source's.
 
-// Returns the texts of the input's effects of this kind. Those of a third branch count as the source's.
-std::vector<std::string> find_effects(const MergeInput& input, PartialEffect::Kind kind, EffectsOf side);
+// Returns the moves whose rows the diff has, or whose rows the target has. Errors: those of the sessions.
+std::vector<std::string> find_moves_of_source(const MergeInput& input, const Summary& summary,
+                                              const schema::SchemaMerge& merge);
+Result<std::vector<std::string>> find_moves_of_target(Session& target, BaseRows& base, const MergeInput& input,
+                                                      const schema::SchemaMerge& merge);
+// Returns the changes that both sides had made.
+std::vector<std::string> find_earlier_shared_changes(const MergeInput& input, const Summary& summary);
+// Returns the tables that have left a tree, if the diff updates or deletes rows of them or of that tree.
+std::vector<std::string> find_removed_children(const MergeInput& input, const Summary& summary,
+                                               const schema::SchemaMerge& merge);
 
-// These include the signs that earlier merges have taken. A migration can change the rows of any table, so those of the
-// source also include the signs that the selection leaves out.
-MigrationSigns find_signs_of_source(const MergeInput& input, const schema::SchemaMerge& merge);
+// These include the signs that earlier merges have taken. Dropped data can have moved to any table, so those of the
+// source also include the drops that the selection leaves out.
+MigrationSigns find_signs_of_source(const MergeInput& input, const Summary& summary, const schema::SchemaMerge& merge);
 MigrationSigns find_signs_of_target(const MergeInput& input, const schema::SchemaMerge& merge,
                                     const SharedChanges& shared);
 

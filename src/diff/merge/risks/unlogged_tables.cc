@@ -16,9 +16,9 @@ std::set<schema::ObjectId> find_converted_tables(const schema::SchemaMerge& merg
   std::set<schema::ObjectId> tables;
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
     const schema::ObjectId now = source.matching.to_b[id];
-    if (source.a[id].kind == schema::Kind::kColumn && now != schema::kNone && merge.selection().a[id] &&
-        (source.differs(id, "type") || source.b[now].has_detail("rewritten")))
-      tables.insert(source.a[id].parent);
+    if (source.a[id].kind != schema::Kind::kColumn || now == schema::kNone || !merge.selection().a[id]) continue;
+    const std::string& rewritten = source.b[now].detail("rewritten");
+    if (source.differs(id, "type") || rewritten == "yes" || rewritten == "perhaps") tables.insert(source.a[id].parent);
   }
   return tables;
 }
