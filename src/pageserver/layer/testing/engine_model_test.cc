@@ -23,8 +23,8 @@ class EngineModel : public ::testing::Test {
     return text != nullptr ? std::strtoull(text, nullptr, 10) : fallback;
   }
 
-  static void run_seeds(uint64_t count, int steps) {
-    const uint64_t first = from_environment("HELIUM_ENGINE_SEED", 1);
+  static void run_seeds(uint64_t count, int steps, uint64_t first = 1) {
+    first = from_environment("HELIUM_ENGINE_SEED", first);
     count = from_environment("HELIUM_ENGINE_SEEDS", count);
     Outcome sum;
     for (uint64_t seed = first; seed < first + count; ++seed) {
@@ -69,7 +69,12 @@ class EngineModel : public ::testing::Test {
 
 TEST_F(EngineModel, SchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 10 : 200, 120); }
 TEST_F(EngineModel, LongSeriesOfShortSchedulesPreservesAllRetainedData) { run_seeds(1000, 120); }
-TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 200 : 10'000, 600); }
+// These are two tests so that they can run on two cores.
+constexpr uint64_t kLongSchedules = kSanitized ? 100 : 5000;
+TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kLongSchedules, 600); }
+TEST_F(EngineModel, LongSchedulesWithOtherSeedsPreserveAllRetainedData) {
+  run_seeds(kLongSchedules, 600, kLongSchedules + 1);
+}
 
 // Regression: the first upload of a timeline was interrupted and the disk was lost. The layers that had been uploaded
 // then stayed in the object store forever, even after the timeline was deleted.
