@@ -67,6 +67,9 @@ void from_json(const nlohmann::json& json, PartialEffect& effect) {
             .text = optional_text(json, "text"),
             .schema = optional_text(json, "schema"),
             .table = optional_text(json, "name"),
+            .table_oid = json.value("oid", uint32_t{0}),
+            .child_oid = json.value("child_oid", uint32_t{0}),
+            .column_number = json.value("column_number", int32_t{0}),
             .writes = {count("inserted"), count("updated"), count("deleted")}};
 }
 
@@ -74,6 +77,9 @@ void to_json(nlohmann::json& json, const PartialEffect& effect) {
   json = {{"kind", effect.kind}, {"branch_id", effect.branch_id}};
   if (!effect.text.empty()) json["text"] = effect.text;
   if (!effect.table.empty()) json.update({{"schema", effect.schema}, {"name", effect.table}});
+  if (effect.table_oid != 0) json["oid"] = effect.table_oid;
+  if (effect.child_oid != 0) json["child_oid"] = effect.child_oid;
+  if (effect.column_number != 0) json["column_number"] = effect.column_number;
   if (const WriteCounts& writes = effect.writes; writes != WriteCounts())
     json.update({{"inserted", writes.inserted}, {"updated", writes.updated}, {"deleted", writes.deleted}});
 }

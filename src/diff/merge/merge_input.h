@@ -65,6 +65,10 @@ struct PartialEffect {
   std::string branch_id;
   std::string text{};
   std::string schema{}, table{};  // They are the names in the copy at that time, or empty.
+  // These survive a rename, because each copy is a branch of the previous one. The table's OID is 0 if the merge has
+  // created the table, until the next partial merge finds it by its name.
+  uint32_t table_oid = 0, child_oid = 0;
+  int32_t column_number = 0;
   WriteCounts writes{};
 
   bool operator==(const PartialEffect&) const = default;

@@ -15,24 +15,25 @@ namespace helium::diff::merge {
 namespace {
 
 // Lists the partial effects of a migration on the copy of the base. It reads the schema before and after the migration.
-class EffectsOfMigration {
+class PartialEffectReader {
  public:
-  EffectsOfMigration(Session& session, const MergeInput& input) : session_(session), input_(input) {}
+  PartialEffectReader(Session& session, const MergeInput& input)
+      : session_(session), branch_id_(input.source.branch_id), earlier_(input.partial_effects) {}
 
   Status read_before() {
     HELIUM_ASSIGN(const Row tables,
                   session_.query_one("SELECT array_agg(oid), array_agg(relnatts) FROM pg_class "
                                      "WHERE oid >= 16384 AND relkind IN ('r', 'p') AND NOT relispartition"));
     column_counts_ = {tables.value(0), tables.value(1)};
-    for (const PartialEffect& effect : input_.partial_effects) {
+    for (PartialEffect& effect : earlier_) {
+      if (effect.table.empty()) continue;
+      HELIUM_ASSIGN(const std::vector<Row> found, find_tables(effect));
+      if (effect.table_oid == 0 && !found.empty()) effect.table_oid = found[0].oid(0);
       if (effect.kind != PartialEffect::Kind::kTakenRows) continue;
-      HELIUM_ASSIGN(const std::vector<Row> found,
-                    session_.query("SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) FROM pg_class c "
-                                   "JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2",
-                                   {effect.schema, effect.table}));
-      if (found.empty()) continue;
-      HELIUM_ASSIGN(std::string files, read_files(found[0].oid(0)));
-      taken_trees_[effect.text] = {found[0].oid(0), std::move(files)};
+      for (const Row& table : found) {
+        HELIUM_ASSIGN(std::string files, read_files(table.oid(1)));
+        taken_trees_[&effect].push_back({table.oid(1), std::move(files)});
+      }
     }
     return {};
   }
@@ -40,29 +41,40 @@ class EffectsOfMigration {
   Result<std::vector<PartialEffect>> list(const MigrationEffects& migrated,
                                           const std::vector<TableOutcome>& written) const {
     using enum PartialEffect::Kind;
-    const std::string& branch = input_.source.branch_id;
     std::vector<PartialEffect> effects;
-    for (const PartialEffect& effect : input_.partial_effects) {
+    for (const PartialEffect& effect : earlier_) {
       if (effect.kind == kRepeatedRows) continue;  // The merge of the previous migration has reported it.
       effects.push_back(effect);
       HELIUM_ASSIGN(const bool is_repeated,
                     effect.kind == kTakenRows ? is_written(effect, migrated) : Result<bool>(false));
       if (is_repeated) effects.back().kind = kRepeatedRows;
     }
+    const auto add = [&](PartialEffect effect) -> Status {
+      HELIUM_ASSIGN(const std::vector<Row> found, find_tables(effect));
+      if (found.empty()) return fail(ErrorCode::kInternal, "a table that the migration has changed does not exist");
+      effect.branch_id = branch_id_;
+      effect.table_oid = found[0].oid(0);
+      effect.schema = found[0].text(2);
+      effect.table = found[0].text(3);
+      effects.push_back(std::move(effect));
+      return {};
+    };
     for (const TableOutcome& table : written | std::views::take(kMaxListEntries))
-      effects.push_back({kMigratedRows, branch, "", table.schema, table.name, table.writes});
+      HELIUM_TRY(add({.kind = kMigratedRows, .schema = table.schema, .table = table.name, .writes = table.writes}));
     for (const RemovedChild& child : migrated.removed_children | std::views::take(kMaxListEntries))
-      effects.push_back({kRemovedChild, branch, child.name, child.parent_schema, child.parent_name});
-    HELIUM_ASSIGN(
-        const std::vector<Row> columns,
-        session_.query(
-            "SELECT c.oid, attname, nspname, relname FROM unnest($1::oid[], $2::int[]) t (oid, count) "
-            "JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace "
-            "JOIN pg_attribute ON attrelid = c.oid AND attnum > count AND NOT attisdropped ORDER BY 1, attnum",
-            column_counts_));
+      HELIUM_TRY(
+          add({.kind = kRemovedChild, .text = child.name, .table_oid = child.parent_oid, .child_oid = child.oid}));
+    HELIUM_ASSIGN(const std::vector<Row> columns,
+                  session_.query("SELECT attrelid, attname, attnum FROM unnest($1::oid[], $2::int[]) t (oid, count) "
+                                 "JOIN pg_attribute ON attrelid = t.oid AND attnum > count AND NOT attisdropped "
+                                 "ORDER BY 1, 3",
+                                 column_counts_));
     for (const Row& column : columns | std::views::take(kMaxListEntries)) {
-      if (!migrated.written_tables.contains(column.oid(0)))
-        effects.push_back({kNewColumn, branch, column.text(1), column.text(2), column.text(3)});
+      if (migrated.written_tables.contains(column.oid(0))) continue;
+      HELIUM_TRY(add({.kind = kNewColumn,
+                      .text = column.text(1),
+                      .table_oid = column.oid(0),
+                      .column_number = static_cast<int32_t>(column.number(2))}));
     }
     return effects;
   }
@@ -73,6 +85,16 @@ class EffectsOfMigration {
     std::string files;
   };
 
+  // Returns the OID, the root's OID, the schema and the name of each table that has the effect's OID or its name.
+  // The condition is written so that it can use the indexes of pg_class.
+  Result<std::vector<Row>> find_tables(const PartialEffect& effect) const {
+    return session_.query(
+        "SELECT c.oid, coalesce(pg_partition_root(c.oid)::oid, c.oid), nspname, relname FROM pg_class c "
+        "JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') "
+        "AND (c.oid = $1::oid OR relname = $3) AND (c.oid = $1::oid OR nspname = $2)",
+        {std::to_string(effect.table_oid), effect.schema, effect.table});
+  }
+
   Result<std::string> read_files(uint32_t root) const {
     HELIUM_ASSIGN(const Row row,
                   session_.query_one("SELECT coalesce(array_agg(relfilenode ORDER BY oid), '{}') FROM pg_class "
@@ -81,18 +103,21 @@ class EffectsOfMigration {
     return row.text(0);
   }
 
-  // A conversion writes a new file instead of rows. A table that was renamed since the effect may be any table.
+  // A conversion writes a new file instead of rows. The rows of a table that is missing may be in any table.
   Result<bool> is_written(const PartialEffect& taken, const MigrationEffects& migrated) const {
-    if (!taken_trees_.contains(taken.text)) return !migrated.written_tables.empty();
-    const Tree& tree = taken_trees_.at(taken.text);
-    HELIUM_ASSIGN(const std::string files, read_files(tree.root));
-    return migrated.written_tables.contains(tree.root) || files != tree.files;
+    if (!taken_trees_.contains(&taken)) return !migrated.written_tables.empty();
+    for (const Tree& tree : taken_trees_.at(&taken)) {
+      HELIUM_ASSIGN(const std::string files, read_files(tree.root));
+      if (migrated.written_tables.contains(tree.root) || files != tree.files) return true;
+    }
+    return false;
   }
 
   Session& session_;
-  const MergeInput& input_;
-  Values column_counts_;                     // an array of the tables' OIDs, and one of their numbers of columns
-  std::map<std::string, Tree> taken_trees_;  // by the text of the effect
+  const std::string& branch_id_;
+  std::vector<PartialEffect> earlier_;
+  Values column_counts_;  // an array of the tables' OIDs, and one of their numbers of columns
+  std::map<const PartialEffect*, std::vector<Tree>> taken_trees_;  // for elements of earlier_
 };
 
 }  // namespace
@@ -129,11 +154,11 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
     HELIUM_ASSIGN(
         const std::vector<Row> removed,
         session.query(
-            "SELECT name, nspname, relname FROM unnest($1::oid[], $2::oid[], $3::text[]) link (parent, child, name) "
-            "JOIN pg_class c ON c.oid = parent JOIN pg_namespace n ON n.oid = relnamespace "
+            "SELECT name, child, parent FROM unnest($1::oid[], $2::oid[], $3::text[]) link (parent, child, name) "
+            "JOIN pg_class c ON c.oid = parent "
             "WHERE NOT EXISTS (SELECT FROM pg_inherits WHERE (inhparent, inhrelid) = (parent, child)) ORDER BY 1",
             {links.text(0), links.text(1), links.text(2)}));
-    for (const Row& child : removed) effects.removed_children.push_back({child.text(0), child.text(1), child.text(2)});
+    for (const Row& child : removed) effects.removed_children.push_back({child.text(0), child.oid(1), child.oid(2)});
   }
   HELIUM_ASSIGN(
       const std::vector<Row> tables,
@@ -159,7 +184,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
   check_history(history, request, outcome);
   if (!outcome.problems.empty()) return to_json(outcome);
 
-  EffectsOfMigration partial_effects(*session, input);
+  PartialEffectReader partial_effects(*session, input);
   HELIUM_TRY(partial_effects.read_before());
   const Result<MigrationEffects> effects = migrate(*session, input.migration, outcome);
   if (!effects) {

@@ -17,7 +17,7 @@ namespace helium::diff::merge {
 // A partition or a child that a remaining table has lost.
 struct RemovedChild {
   std::string name;  // as in SQL
-  std::string parent_schema, parent_name;
+  uint32_t oid = 0, parent_oid = 0;
 };
 
 struct MigrationEffects {

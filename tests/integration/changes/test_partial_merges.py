@@ -26,6 +26,8 @@ INDEX = "CREATE INDEX ON orders (customer)"
 DELETE, DETACH, MOVE = "DELETE FROM t WHERE n = 10", "ALTER TABLE t DETACH PARTITION p1", "UPDATE t SET id = 15 WHERE n = 10"
 ADD, ACCOUNT = "ALTER TABLE product ADD gross int;", "CREATE TABLE account AS TABLE customer;"
 LEAVE, SYSTEM = "DELETE FROM customer WHERE id = 2", "INSERT INTO account VALUES (0)"
+RENAME_PART, RENAME_PRODUCT = "ALTER TABLE p1 RENAME TO archive", "ALTER TABLE product RENAME TO article"
+RENAME_GROSS = "ALTER TABLE product RENAME gross TO total"
 SCHEMA, ALL, BACK = ["--schema-only"], [], ["into dev"]
 
 
@@ -47,6 +49,15 @@ STOPS = {
         [SCALE, ["--table", "product"], InTarget(NEW_ORDER), BACK, ["--migration", SCALE]], "changed twice"),
     "a detachment hides a moved row": ([InTarget(MOVE), DELETE, DETACH, SCHEMA, ALL], "detached or dropped public.p1"),
     "a migration's detachment hides a moved row": ([InTarget(MOVE), DELETE, DETACH, ["--migration", DETACH], ALL], "detached or dropped"),
+    "a detached table was renamed": ([InTarget(MOVE), DELETE, DETACH, SCHEMA, RENAME_PART, SCHEMA, ALL], "detached or dropped"),
+    "a migration has renamed a detached table": ([InTarget(MOVE), DELETE, DETACH, SCHEMA, RENAME_PART, ["--migration", RENAME_PART], ALL],
+                                                 "detached or dropped"),
+    "a table was renamed after a migration that only the target has run": (
+        [INDEX, ["--migration", f"{SCALE}; {INDEX}"], RENAME_PRODUCT, SCHEMA, ALL], "other rows in public.article"),
+    "a table was renamed after a migration has added a column": (
+        [InTarget(NEW_PRODUCT), ADD + FILL, ["--migration", ADD], RENAME_PRODUCT, ["--migration", RENAME_PRODUCT], ALL], "filled column"),
+    "a column was renamed after a migration has added it": (
+        [InTarget(NEW_PRODUCT), ADD + FILL, ["--migration", ADD], RENAME_GROSS, ["--migration", RENAME_GROSS], ALL], "filled column"),
     "another migration has not filled the column": ([InTarget(NEW_PRODUCT), ADD + FILL, SCHEMA, INDEX, ["--migration", INDEX], ALL], "filled column"),
     "a migration has added a column without filling it": ([InTarget(NEW_PRODUCT), ADD + FILL, ["--migration", ADD], ALL], "filled column"),
     "a column was filled before a merge into the branch": ([ADD + FILL, SCHEMA, InTarget(INDEX), BACK, InTarget(NEW_PRODUCT), ALL], "filled column"),
@@ -135,3 +146,12 @@ def test_an_equal_transaction_id_does_not_hide_a_conversion(main, tmp_path):
     main.sql(CONVERT)
     assert main.sql(xmin) == wanted
     assert "the target converted column" in run(main, "merge", dev.id, "--yes", check=False).stderr
+
+
+@pytest.mark.long
+def test_a_risk_of_another_kind_does_not_hide_a_conversion(main, tmp_path):
+    dev = main.child()
+    take_steps(dev, main, [InTarget(CONVERT), NOT_NULL, "SELECT lo_from_bytea(0, 'photo')"], tmp_path)
+    assert "--accept unmerged-changes" in run(main, "merge", dev.id, "--yes", check=False).stderr
+    stopped = run(main, "merge", dev.id, "--yes", "--accept", "unmerged-changes", check=False)
+    assert stopped.returncode == 1 and "the target converted column" in stopped.stderr, stopped

@@ -50,9 +50,10 @@ Status MissedRows::check(Outcome& outcome) {
     HELIUM_TRY(check_moves_of_source(outcome));
     HELIUM_TRY(check_moves_of_target(outcome));
   }
-  if (!outcome.problems.empty() || !outcome.accepted.empty() || input_.is_undo) return {};
+  if (!outcome.problems.empty() || input_.is_undo) return {};
   HELIUM_TRY(check_hidden_conversions(outcome));
-  return input_.merges_rows ? warn_of_statements(outcome) : Status();
+  const bool has_missed_rows = std::ranges::contains(outcome.accepted, kMissedRows, &Problem::kind);
+  return input_.merges_rows && !has_missed_rows ? warn_of_statements(outcome) : Status();
 }
 
 // If a column was altered in the base, later merges take the target's changes of it up to this merge for shared ones.

@@ -11,21 +11,24 @@
 namespace helium::diff::merge {
 namespace {
 
-schema::ObjectId find_table_of(const PartialEffect& effect, const schema::Catalog& base) {
+// Returns the tables that have the effect's OID or its name. A rename leaves only the OID. A merge in the other
+// direction may leave only the name, because the base is then a state of the other branch.
+std::vector<schema::ObjectId> find_tables_of(const PartialEffect& effect, const schema::Catalog& base) {
+  std::vector<schema::ObjectId> tables;
   for (schema::ObjectId id = 0; id < base.size(); ++id) {
-    if (base[id].kind == schema::Kind::kTable && base[id].name == effect.table &&
-        base[base.schema_of(id)].name == effect.schema)
-      return id;
+    if (base[id].kind == schema::Kind::kTable &&
+        (base[id].oid == effect.table_oid ||
+         (base[id].name == effect.table && base[base.schema_of(id)].name == effect.schema)))
+      tables.push_back(id);
   }
-  return schema::kNone;
+  return tables;
 }
 
 // With --with-rows, the user expects differences. They are suspect only if there is one for each row of the migration.
-bool may_revert(const PartialEffect& effect, const MergeInput& input, const Summary& summary) {
-  const WriteCounts& written = effect.writes;
+bool may_revert(const WriteCounts& written, uint32_t table_oid, const MergeInput& input, const Summary& summary) {
   const int64_t least = input.migration.empty() ? 1 : written.inserted + written.updated + written.deleted;
   return std::ranges::any_of(summary.tables, [&](const DiffTable& table) {
-    return table.a && table.a->schema == effect.schema && table.a->name == effect.table &&
+    return table.a && table.a->oid == table_oid &&
            static_cast<int64_t>(table.updated + table.deleted + (written.deleted > 0 ? table.inserted : 0)) >= least;
   });
 }
@@ -41,7 +44,8 @@ bool is_settled(const MergeInput& input, const Summary& summary, const PartialEf
   return !summary.table_filters.empty() && std::ranges::all_of(summary.tables, [&](const DiffTable& changes) {
     return std::ranges::any_of(later, [&](const PartialEffect& each) {
       return each.kind == PartialEffect::Kind::kTakenRows && each.branch_id == input.source.branch_id &&
-             each.text == changes.relation().display_name();
+             each.text == changes.relation().display_name() &&
+             (each.table_oid == 0 || (changes.a && changes.a->oid == each.table_oid));
     });
   });
 }
@@ -51,13 +55,15 @@ void add_drop(const std::string& text, MigrationSigns& signs) {
   signs.drops_other_data = true;
 }
 
-// Returns kNone if either the base or the source lacks the column.
-schema::ObjectId find_column_in_source(const PartialEffect& effect, const schema::Comparison& source,
-                                       const schema::CatalogIndex& base_index) {
-  const schema::ObjectId table = find_table_of(effect, source.a);
-  const schema::ObjectId column =
-      table == schema::kNone ? schema::kNone : base_index.find_part(table, schema::Kind::kColumn, effect.text);
-  return column == schema::kNone ? schema::kNone : source.matching.to_b[column];
+// Adds the columns of the source that have the effect's number or its name in the base.
+void add_columns_of_migration(const PartialEffect& effect, const schema::Comparison& source,
+                              const schema::CatalogIndex& base_index, MigrationSigns& signs) {
+  for (const schema::ObjectId table : find_tables_of(effect, source.a)) {
+    for (const schema::ObjectId column : base_index.parts_of(table, schema::Kind::kColumn)) {
+      if (source.a[column].number == effect.column_number || source.a[column].name == effect.text)
+        signs.columns_of_migrations.insert(source.matching.to_b[column]);
+    }
+  }
 }
 
 }  // namespace
@@ -67,12 +73,19 @@ std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const S
   using enum PartialEffect::Kind;
   const schema::Comparison& source = merge.source();
   std::vector<PartialEffect> effects = input.partial_effects;
+  for (PartialEffect& effect : effects) {
+    if (effect.table_oid != 0 || effect.table.empty()) continue;
+    for (const schema::ObjectId table : find_tables_of(effect, source.a)) effect.table_oid = source.a[table].oid;
+  }
   // The list is in the order of the merges. `table` is one of the source, or kNone.
-  const auto add = [&](PartialEffect::Kind kind, std::string text, schema::ObjectId table = schema::kNone) {
-    PartialEffect effect{kind, input.source.branch_id, std::move(text)};
+  const auto add = [&](PartialEffect::Kind kind, std::string text, schema::ObjectId table = schema::kNone,
+                       uint32_t child_oid = 0) {
+    PartialEffect effect{
+        .kind = kind, .branch_id = input.source.branch_id, .text = std::move(text), .child_oid = child_oid};
     if (table != schema::kNone) {
       effect.schema = source.b[source.b.schema_of(table)].name;
       effect.table = source.b[table].name;
+      if (source.matching.to_a[table] != schema::kNone) effect.table_oid = source.a[source.matching.to_a[table]].oid;
     }
     std::erase(effects, effect);
     effects.push_back(std::move(effect));
@@ -95,7 +108,8 @@ std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const S
         source.matching.to_b[id] == schema::kNone)
       continue;
     for (const schema::ObjectId ancestor : schema::find_lost_ancestors(source, id))
-      add(kRemovedChild, source.b.full_name(source.matching.to_b[id]), source.matching.to_b[ancestor]);
+      add(kRemovedChild, source.b.full_name(source.matching.to_b[id]), source.matching.to_b[ancestor],
+          source.a[id].oid);
   }
   return effects;
 }
@@ -107,12 +121,14 @@ std::vector<std::string> find_moves_of_source(const MergeInput& input, const Sum
   std::vector<std::string> texts;
   for (const PartialEffect& effect : input.partial_effects) {
     if (effect.kind != PartialEffect::Kind::kMove || is_of_target(input, effect)) continue;
-    const schema::ObjectId table = find_table_of(effect, base);
+    const std::vector<schema::ObjectId> tables = find_tables_of(effect, base);
     const auto has_its_rows = [&](const DiffTable& changes) {
       const schema::ObjectId id = changes.a ? base.find_relation(changes.a->oid) : schema::kNone;
-      return id != schema::kNone && base.root_of(id) == base.root_of(table);
+      return id != schema::kNone && std::ranges::any_of(tables, [&](schema::ObjectId table) {
+               return base.root_of(id) == base.root_of(table);
+             });
     };
-    if (table == schema::kNone || std::ranges::any_of(summary.tables, has_its_rows)) texts.push_back(effect.text);
+    if (tables.empty() || std::ranges::any_of(summary.tables, has_its_rows)) texts.push_back(effect.text);
   }
   return texts;
 }
@@ -122,11 +138,13 @@ Result<std::vector<std::string>> find_moves_of_target(Session& target, BaseRows&
   std::vector<std::string> texts;
   for (const PartialEffect& effect : input.partial_effects) {
     if (effect.kind != PartialEffect::Kind::kMove || !is_of_target(input, effect)) continue;
-    const schema::ObjectId table = find_table_of(effect, merge.target().a);
-    HELIUM_ASSIGN(const bool is_unchanged, table == schema::kNone
-                                               ? Result<bool>(false)
-                                               : base.is_table_unchanged(target, merge.target(), table));
-    if (!is_unchanged) texts.push_back(effect.text);
+    const std::vector<schema::ObjectId> tables = find_tables_of(effect, merge.target().a);
+    bool has_its_rows = tables.empty();
+    for (const schema::ObjectId table : tables) {
+      HELIUM_ASSIGN(const bool is_unchanged, base.is_table_unchanged(target, merge.target(), table));
+      has_its_rows |= !is_unchanged;
+    }
+    if (has_its_rows) texts.push_back(effect.text);
   }
   return texts;
 }
@@ -148,11 +166,14 @@ std::vector<std::string> find_removed_children(const MergeInput& input, const Su
   for (const PartialEffect& effect : input.partial_effects) {
     if (effect.kind != PartialEffect::Kind::kRemovedChild || std::ranges::contains(texts, effect.text)) continue;
     if (!groups) groups.emplace({&merge.source()});
-    const schema::ObjectId parent = find_table_of(effect, base);
+    const std::vector<schema::ObjectId> parents = find_tables_of(effect, base);
     const auto may_miss_a_row = [&](const DiffTable& changes) {
       if (!changes.a || changes.updated + changes.deleted == 0) return false;
       const schema::ObjectId id = base.find_relation(changes.a->oid);
-      return parent == schema::kNone || groups->group_of(base, id) == groups->group_of(base, parent) ||
+      const auto is_in_tree = [&](schema::ObjectId parent) {
+        return groups->group_of(base, id) == groups->group_of(base, parent);
+      };
+      return parents.empty() || std::ranges::any_of(parents, is_in_tree) || changes.a->oid == effect.child_oid ||
              (id != schema::kNone && base.full_name(id) == effect.text);
     };
     if (std::ranges::any_of(summary.tables, may_miss_a_row)) texts.push_back(effect.text);
@@ -173,7 +194,7 @@ MigrationSigns find_signs_of_source(const MergeInput& input, const Summary& summ
     if (effect.kind == PartialEffect::Kind::kDrop) add_drop(effect.text, signs);
     if (effect.kind != PartialEffect::Kind::kNewColumn) continue;
     if (!base_index) base_index.emplace(source.a);
-    signs.columns_of_migrations.insert(find_column_in_source(effect, source, *base_index));
+    add_columns_of_migration(effect, source, *base_index, signs);
   }
   return signs;
 }
@@ -191,14 +212,15 @@ Status check_migrated_rows(Session& target, BaseRows& base, const MergeInput& in
   std::set<std::string> names;
   for (const PartialEffect& effect : input.partial_effects) {
     if (effect.kind != PartialEffect::Kind::kMigratedRows || !input.merges_rows) continue;
-    const schema::ObjectId table = find_table_of(effect, merge.target().a);
-    if (table == schema::kNone) continue;
-    bool differs = !is_of_target(input, effect) && may_revert(effect, input, summary);
-    if (!differs && is_of_target(input, effect) && input.migration.empty()) {
-      HELIUM_ASSIGN(const bool is_unchanged, base.is_table_unchanged(target, merge.target(), table));
-      differs = !is_unchanged;
+    const schema::Catalog& copy = merge.target().a;
+    for (const schema::ObjectId table : find_tables_of(effect, copy)) {
+      bool differs = !is_of_target(input, effect) && may_revert(effect.writes, copy[table].oid, input, summary);
+      if (is_of_target(input, effect) && input.migration.empty()) {
+        HELIUM_ASSIGN(const bool is_unchanged, base.is_table_unchanged(target, merge.target(), table));
+        differs = !is_unchanged;
+      }
+      if (differs) names.insert(copy.full_name(table));
     }
-    if (differs) names.insert(merge.target().a.full_name(table));
   }
   if (names.empty()) return {};
   add_risk(
@@ -232,9 +254,9 @@ void check_repeated_rows(const MergeInput& input, Outcome& outcome) {
 std::set<uint32_t> find_tables_with_migrated_keys(const MergeInput& input, const schema::Comparison& in_target) {
   std::set<uint32_t> oids;
   for (const PartialEffect& effect : input.partial_effects) {
-    const schema::ObjectId table = effect.writes.inserted > 0 ? find_table_of(effect, in_target.a) : schema::kNone;
-    if (table != schema::kNone && in_target.matching.to_b[table] != schema::kNone)
-      oids.insert(in_target.b[in_target.matching.to_b[table]].oid);
+    if (effect.writes.inserted == 0) continue;
+    for (const schema::ObjectId table : find_tables_of(effect, in_target.a))
+      if (in_target.matching.to_b[table] != schema::kNone) oids.insert(in_target.b[in_target.matching.to_b[table]].oid);
   }
   return oids;
 }

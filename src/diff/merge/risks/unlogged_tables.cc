@@ -45,7 +45,7 @@ void check_unlogged_tables(const MergeInput& input, const Summary& summary, cons
         !merge.target().b[in_target].has("unlogged"))
       continue;
     if (in_source == schema::kNone) {
-      // Otherwise the source has only discarded the rows.
+      // The rows may have moved to a new table or within a tree. Without either, the source has only discarded them.
       if (input.is_undo || creates_table || !base.ancestors_of(id).empty())
         texts.push_back("drops " + base.describe(id));
     } else if (base[id].detail("file") != source[in_source].detail("file") &&
