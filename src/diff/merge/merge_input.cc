@@ -63,7 +63,7 @@ NLOHMANN_JSON_SERIALIZE_ENUM(PartialEffect::Kind, {{PartialEffect::Kind::kMigrat
 void from_json(const nlohmann::json& json, PartialEffect& effect) {
   const auto count = [&](const char* name) { return json.value(name, int64_t{0}); };
   effect = {.kind = json.at("kind"),
-            .branch_id = optional_text(json, "branch_id"),
+            .is_of_target = json.value("of_target", false),
             .text = optional_text(json, "text"),
             .schema = optional_text(json, "schema"),
             .table = optional_text(json, "name"),
@@ -74,7 +74,8 @@ void from_json(const nlohmann::json& json, PartialEffect& effect) {
 }
 
 void to_json(nlohmann::json& json, const PartialEffect& effect) {
-  json = {{"kind", effect.kind}, {"branch_id", effect.branch_id}};
+  json = {{"kind", effect.kind}};
+  if (effect.is_of_target) json["of_target"] = true;
   if (!effect.text.empty()) json["text"] = effect.text;
   if (!effect.table.empty()) json.update({{"schema", effect.schema}, {"name", effect.table}});
   if (effect.table_oid != 0) json["oid"] = effect.table_oid;
@@ -119,7 +120,6 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   input.identities = job.value("identities", schema::Identities());
   input.is_target_base = job.value("target_is_base", false);
   input.base_request_id = optional_text(job, "base_request_id");
-  input.target_branch_id = optional_text(job, "target_branch_id");
   input.partial_effects = job.value("partial_effects", std::vector<PartialEffect>());
   input.migration = optional_text(job, "migration");
   input.migration_changes_schema = job.value("migration_changes_schema", false);

@@ -62,7 +62,7 @@ struct PartialEffect {
   };
 
   Kind kind = Kind::kMigratedRows;
-  std::string branch_id;
+  bool is_of_target = false;  // The target has the rest of that branch's changes. Otherwise the source has it.
   std::string text{};
   std::string schema{}, table{};  // They are the names in the copy at that time, or empty.
   // These survive a rename, because each copy is a branch of the previous one. The table's OID is 0 if the merge has
@@ -84,7 +84,6 @@ struct MergeInput {
   bool is_rehearsal = true;
   std::string request_id;
   SourceState source;
-  std::string target_branch_id;
   std::string base_request_id;  // The merge that has taken the base, if there is one.
 
   bool is_undo = false;

@@ -30,13 +30,15 @@ constexpr const char* kMergesColumns = R"(
   source_branch_id text NOT NULL, source_timeline_id text NOT NULL, source_lsn pg_lsn NOT NULL, base_lsn pg_lsn NOT NULL,
   tables text[] NOT NULL, reverted text[] NOT NULL, migration_digest text NOT NULL,
   rows_xid bigint NOT NULL, replaces_rows boolean NOT NULL,
-  lsn pg_lsn NOT NULL, xid bigint NOT NULL, merged_at timestamptz NOT NULL, merged_by text NOT NULL)";
+  lsn pg_lsn NOT NULL, xid bigint NOT NULL, merged_at timestamptz NOT NULL, merged_by text NOT NULL,
+  identities text NOT NULL)";
 
 constexpr const char* kInsertMerge = R"(
   INSERT INTO helium.merges (number, request_id, kind, source_branch_id, source_timeline_id, source_lsn, base_lsn, tables,
-                             reverted, migration_digest, rows_xid, replaces_rows, lsn, xid, merged_at, merged_by)
+                             reverted, migration_digest, rows_xid, replaces_rows, lsn, xid, merged_at, merged_by,
+                             identities)
   VALUES ((SELECT coalesce(max(number), 0) + 1 FROM helium.merges), $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11,
-          pg_current_wal_insert_lsn(), pg_current_xact_id()::text::bigint, clock_timestamp(), current_user)
+          pg_current_wal_insert_lsn(), pg_current_xact_id()::text::bigint, clock_timestamp(), current_user, $12)
   RETURNING xid)";
 
 // Every merge holds this lock until its transaction ends.
@@ -44,6 +46,24 @@ Status lock_merges(Session& session, Deadline deadline) {
   return take_locks(session,
                     {{"the database for a merge", fmt::format("SELECT pg_advisory_xact_lock({})", kAdvisoryLockKey)}},
                     deadline);
+}
+
+nlohmann::json identities_json(const schema::Identities& identities, const schema::Identities& base_identities) {
+  return {{"identities", identities}, {"base_identities", base_identities}};
+}
+
+// read_history() must have checked the table.
+Result<nlohmann::json> read_identities(Session& session, const std::string& request_id) {
+  HELIUM_ASSIGN(const Row row,
+                session.query_one("SELECT identities FROM helium.merges WHERE request_id = $1", {request_id}));
+  try {
+    const nlohmann::json stored = nlohmann::json::parse(row.text(0));
+    return Result<nlohmann::json>(std::in_place,
+                                  identities_json(stored.at("identities"), stored.at("base_identities")));
+  } catch (const nlohmann::json::exception&) {
+    return fail(ErrorCode::kInvalid, fmt::format("the row of {} in helium.merges was changed", request_id),
+                "Restore the row, or close the merge request and do not merge that branch again.");
+  }
 }
 
 }  // namespace
@@ -126,22 +146,24 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
   }
 }
 
-Result<uint64_t> record_merge(Session& session, const LoggedMerge& row) {
+Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome) {
   HELIUM_TRY(create_helium_table(session, "merges", kMergesColumns));
   HELIUM_ASSIGN(
       const Row inserted,
-      session.query_one(kInsertMerge, {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id,
-                                       to_string(Lsn(row.source_lsn)), to_string(Lsn(row.base_lsn)),
-                                       array_text({row.tables.begin(), row.tables.end()}),
-                                       array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest,
-                                       std::to_string(row.rows_xid), row.replaces_rows ? "t" : "f"}));
+      session.query_one(
+          kInsertMerge,
+          {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id, to_string(Lsn(row.source_lsn)),
+           to_string(Lsn(row.base_lsn)), array_text({row.tables.begin(), row.tables.end()}),
+           array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest, std::to_string(row.rows_xid),
+           row.replaces_rows ? "t" : "f", identities_json(outcome.identities, outcome.base_identities).dump()}));
   HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE"));
   return static_cast<uint64_t>(inserted.number(0));
 }
 
 Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
-  if (job.value("wait", false)) {
+  const std::string awaited_id = job.value("wait_for", "");
+  if (!awaited_id.empty()) {
     // A backend that can still commit a merge holds the lock. A standby does not see that lock, and refuses this
     // transaction.
     HELIUM_TRY(begin_writing(*session));
@@ -149,8 +171,14 @@ Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   }
   HELIUM_ASSIGN(const MergeHistory history, read_history(*session));
   nlohmann::json merges = nlohmann::json::array();
-  for (const LoggedMerge& row : history) merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
-  return nlohmann::json{{"merges", std::move(merges)}};
+  nlohmann::json result = nlohmann::json::object();
+  for (const LoggedMerge& row : history) {
+    merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
+    if (row.request_id != awaited_id || awaited_id.empty()) continue;
+    HELIUM_ASSIGN(result, read_identities(*session, awaited_id));
+  }
+  result["merges"] = std::move(merges);
+  return Result<nlohmann::json>(std::in_place, std::move(result));
 }
 
 }  // namespace helium::diff::merge

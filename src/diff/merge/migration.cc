@@ -17,8 +17,7 @@ namespace {
 // Lists the partial effects of a migration on the copy of the base. It reads the schema before and after the migration.
 class PartialEffectReader {
  public:
-  PartialEffectReader(Session& session, const MergeInput& input)
-      : session_(session), branch_id_(input.source.branch_id), earlier_(input.partial_effects) {}
+  PartialEffectReader(Session& session, const MergeInput& input) : session_(session), earlier_(input.partial_effects) {}
 
   Status read_before() {
     HELIUM_ASSIGN(const Row tables,
@@ -52,7 +51,6 @@ class PartialEffectReader {
     const auto add = [&](PartialEffect effect) -> Status {
       HELIUM_ASSIGN(const std::vector<Row> found, find_tables(effect));
       if (found.empty()) return fail(ErrorCode::kInternal, "a table that the migration has changed does not exist");
-      effect.branch_id = branch_id_;
       effect.table_oid = found[0].oid(0);
       effect.schema = found[0].text(2);
       effect.table = found[0].text(3);
@@ -114,7 +112,6 @@ class PartialEffectReader {
   }
 
   Session& session_;
-  const std::string& branch_id_;
   std::vector<PartialEffect> earlier_;
   Values column_counts_;  // an array of the tables' OIDs, and one of their numbers of columns
   std::map<const PartialEffect*, std::vector<Tree>> taken_trees_;  // for elements of earlier_
@@ -195,7 +192,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
     return to_json(outcome);
   }
   HELIUM_ASSIGN(outcome.partial_effects, partial_effects.list(*effects, outcome.tables));
-  HELIUM_ASSIGN(outcome.xid, record_merge(*session, request));
+  HELIUM_ASSIGN(outcome.xid, record_merge(*session, request, outcome));
   HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(session->execute("COMMIT"));
   outcome.name = "merged";

@@ -215,7 +215,7 @@ class Fork:
         return result["problems"]
 
     def is_committed(self, request_id="mr-1"):
-        merges = run_job({"job": "merges", "target": self.target.dsn, "wait": True})["merges"]
+        merges = run_job({"job": "merges", "target": self.target.dsn, "wait_for": request_id})["merges"]
         return request_id in [each["request_id"] for each in merges]
 
     def report(self, entries="conflicts"):

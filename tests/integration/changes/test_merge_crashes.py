@@ -12,7 +12,7 @@ import signal
 import pytest
 
 from harness.cluster import BIN, pid_alive, wait_until
-from request_support import Pgbench, open_merge, wait_for_clean_up
+from request_support import Pgbench, open_merge, rows, wait_for_clean_up
 
 pytestmark = pytest.mark.own_cluster
 
@@ -91,6 +91,24 @@ def test_control_dies_during_the_merge(api, load, source, step, status):
     with control_dies(api.cluster, "merge_dies_at", step):
         request.post("merge", wait=False)
     check_outcome(request, load.branch, status)
+
+
+@LONG
+@pytest.mark.parametrize("choices", [{}, {"schema_only": True}, {"migration": "ALTER TABLE product ADD gross int"}], ids=["all", "schema", "migration"])
+def test_a_merge_whose_result_was_lost_keeps_its_pairs_of_columns(api, choices):
+    target = api.project()
+    target.sql("CREATE TABLE product (id int PRIMARY KEY)")
+    source = target.child()
+    target.sql("ALTER TABLE product ADD stock int")
+    source.sql("ALTER TABLE product ADD gross int")
+    request = open_merge(source, target, **choices).expect("ready")
+    with control_dies(api.cluster, "merge_dies_at", "after commit"):
+        request.post("merge", wait=False)
+    request.wait().expect("merged")
+    target.sql("ALTER TABLE product RENAME gross TO total; ALTER TABLE product ADD gross int")
+    source.sql("INSERT INTO product VALUES (1, 80)")
+    open_merge(source, target).expect("ready").post("merge").expect("merged")
+    assert rows(target, "SELECT stock, total, gross FROM product") == [(None, 80, None)]
 
 
 def find_child(pid, program):

@@ -92,7 +92,7 @@ def test_the_outcome_is_not_decided_while_the_backend_of_a_killed_job_can_still_
         blocker.execute("SELECT pg_advisory_lock(1)")
         job = start_job(f.job(scripts={"before": hold}))
         wait_for_waiter(f.target, "wait_event = 'advisory' AND query = 'COMMIT'")
-        line = finish_job(start_job({"job": "merges", "target": f.target.dsn, "wait": True, "lock_timeout_ms": 1}))
+        line = finish_job(start_job({"job": "merges", "target": f.target.dsn, "wait_for": "mr-1", "lock_timeout_ms": 1}))
         assert line["error"]["code"] == "timeout"
         job.kill()
         finish_job(job)

@@ -155,3 +155,23 @@ def test_a_risk_of_another_kind_does_not_hide_a_conversion(main, tmp_path):
     assert "--accept unmerged-changes" in run(main, "merge", dev.id, "--yes", check=False).stderr
     stopped = run(main, "merge", dev.id, "--yes", "--accept", "unmerged-changes", check=False)
     assert stopped.returncode == 1 and "the target converted column" in stopped.stderr, stopped
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["child", "sibling", "staging"])
+def test_a_third_branch_does_not_hide_a_move(main, tmp_path, way):
+    other, dev = main.child(), main.child()
+    take_steps(dev, main, [ADD + FILL, SCHEMA, InTarget(INDEX)], tmp_path)
+    if way == "child":
+        source = dev.child()
+        merge(main, source)
+    elif way == "sibling":
+        source = dev
+        merge(main, other)
+        merge(other, dev)
+    else:
+        source = main.child()
+        merge(dev, source)
+    main.sql(NEW_PRODUCT)
+    stopped = run(main, "merge", source.id, "--into", main.id, "--yes", check=False)
+    assert stopped.returncode == 1 and "filled column" in stopped.stderr, stopped

@@ -11,11 +11,12 @@ namespace {
 
 constexpr int kBaseAttempts = 5;  // for a merge that other merges overtake without changing its base
 
-Result<bool> query_target(jobs::Job& job, const MergeRequest& request) {
+// Returns nothing if the merge has not committed.
+Result<std::optional<MergedIdentities>> query_target(jobs::Job& job, const MergeRequest& request) {
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
-  HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target.connection, /*waits=*/true));
-  return log.xids.contains(request.id);
+  HELIUM_ASSIGN(MergeLog log, read_merge_log(job, target.connection, request.id));
+  return std::move(log.awaited);
 }
 
 // Any merge into the target can change the base. This checks that none has, and returns the fields of the job that make
@@ -76,20 +77,21 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
 
 Status verify_request(jobs::Job& job, const MergeRequest& request) {
   job.set_progress({"verify", "checking whether the interrupted merge has committed"});
-  const Result<bool> has_committed = query_target(job, request);
+  const Result<std::optional<MergedIdentities>> logged = query_target(job, request);
   hit_failpoint(Failpoint::kMergeDiesAt, "after verification");
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-  if (!has_committed) {
+  if (!logged) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, request.tenant));
     // An error that stays, such as a dropped database, ends the attempts only if a user has closed the request.
     const bool is_hopeless =
         is_branch_gone(*tenant, request.target_branch_id) ||
-        (request.wants_close && control::is_public(has_committed.error()) && !is_retryable(has_committed.error()));
-    if (!is_hopeless) return fail(has_committed.error());
+        (request.wants_close && control::is_public(logged.error()) && !is_retryable(logged.error()));
+    if (!is_hopeless) return fail(logged.error());
   }
-  const std::optional<bool> outcome = has_committed ? std::optional(*has_committed) : std::nullopt;
+  const std::optional<bool> outcome = logged ? std::optional(logged->has_value()) : std::nullopt;
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
-    return record_verification(stored, request.run, outcome, state::unix_millis());
+    return record_verification(stored, request.run, outcome, state::unix_millis(),
+                               outcome == true ? **logged : MergedIdentities());
   }));
   return {};
 }

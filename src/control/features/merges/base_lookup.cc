@@ -4,6 +4,7 @@
 
 #include "control/features/jobs/diffs.h"
 #include "control/features/merges/merge_program.h"
+#include "control/features/merges/merge_runner.h"
 #include "control/features/merges/merge_store.h"
 
 namespace helium::merges {
@@ -19,6 +20,22 @@ Result<std::vector<MergeRecord>> records_of_database(const state::Cluster& clust
     if (request.may_have_committed && request.kind == RequestKind::kMerge) records.push_back(record_of(request));
   std::erase_if(records, [&](const MergeRecord& each) { return each.database != database; });
   return records;
+}
+
+// Only the stored record of a merge has its identities, so this waits for those that either head contains.
+Status await_records(const state::Cluster& cluster, const TenantId& tenant, const Head& source, const Head& target) {
+  constexpr Timeout kWait{30'000};
+  HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, tenant, /*only_open=*/true));
+  for (const auto& [number, request] : open) {
+    if (!request.may_have_committed || request.kind != RequestKind::kMerge ||
+        (!source.contained.contains(request.id) && !target.contained.contains(request.id)))
+      continue;
+    HELIUM_ASSIGN(const MergeRequest later, await_request(cluster, tenant, request.id, kWait));
+    if (!later.may_have_committed) continue;
+    return fail(kNotAllowed, fmt::format("the earlier merge {} was interrupted, and has not ended yet", request.id),
+                "Try again when that merge request is no longer merging.");
+  }
+  return {};
 }
 
 // PostgreSQL writes WAL even when it is idle. So two branches that were created one after the other can have a fork
@@ -62,6 +79,7 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
                                     const Choices& choices) {
   const bool accepts_unclear_base = choices.accepted.contains(kUnclearBase);
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  HELIUM_TRY(await_records(*cluster, job.tenant(), source, target));
   HELIUM_ASSIGN(const std::vector<MergeRecord> records, records_of_database(*cluster, job.tenant(), login.database));
   HELIUM_TRY(cluster->refresh());  // The timelines must be at least as new as the records.
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, job.tenant()));

@@ -13,8 +13,8 @@ namespace helium::merges {
 Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Login& login);
 
 // Returns a base with a lease. If `choices` accept kUnclearBase, it takes the newest one that is stored where it would
-// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, or if their base is no
-// longer stored.
+// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, if their base is no
+// longer stored, or if they contain a merge whose request does not end.
 Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
                                     const Choices& choices);
 

@@ -137,6 +137,44 @@ std::string find_overlapping_merge(const RecordsById& records, const Ancestry& o
   return "";
 }
 
+// Returns the partial merges whose part is in `base`, and whose rest is only in `side`. The oldest is the first. It
+// leaves out a merge if a later one has its effects.
+std::vector<const MergeRecord*> find_unfinished_merges(const RecordsById& records, const Ancestry& base,
+                                                       const Ancestry& side) {
+  std::vector<const MergeRecord*> found;
+  for (const auto& [id, record] : records) {
+    if (!record.origin.empty() && base.has(record.merged[0]) && !base.has(record.origin[0]) &&
+        side.has(record.origin[0]))
+      found.push_back(&record);
+  }
+  std::ranges::sort(found, std::greater(), &MergeRecord::merged_at);
+  for (size_t i = 0; i < found.size(); ++i) {
+    const MergeRecord* const later = found[i];
+    const Ancestry part(records, later->merged, later->contained), origin(records, later->origin, later->in_origin);
+    const auto is_included = [&](const MergeRecord* each) {
+      return part.has(each->merged[0]) && origin.has(each->origin[0]);
+    };
+    found.erase(std::remove_if(found.begin() + i + 1, found.end(), is_included), found.end());
+  }
+  std::ranges::reverse(found);
+  return found;
+}
+
+void add_partial_effects(const RecordsById& records, const Ancestry& source, const Ancestry& target, MergeBase& base) {
+  const Ancestry of_base(records, base.lineage, base.contained);
+  for (const Ancestry* side : {&source, &target}) {
+    for (const MergeRecord* record : find_unfinished_merges(records, of_base, *side)) {
+      // If the side has both the rest and the merge itself, the merge that joined them has compared a migration's rows.
+      const bool has_compared_rows = base.contained.contains(record->request_id);
+      for (const nlohmann::json& effect : record->partial_effects) {
+        if (has_compared_rows && effect.value("kind", "") == "migrated_rows") continue;
+        base.partial_effects.push_back(effect);
+        if (side == &target) base.partial_effects.back()["of_target"] = true;
+      }
+    }
+  }
+}
+
 // Returns true if a branch or another merge has a part of the history that this merge brought to its target.
 bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
                            const MergeRecord& record) {
@@ -217,16 +255,14 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     MergeBase& base = added.base;
     base.state =
         retained_name(tenant, state, base.request_id.empty() ? TimelineId() : records[base.request_id].snapshot);
-    for (const auto& [id, record] : records) {
-      if (record.origin.empty() ? id == base.request_id : record.merged[0] == state)
-        base.partial_effects = record.partial_effects;
-    }
     base.is_in_source = lineage_has(source_lineage, state);
     base.is_in_target = lineage_has(target_lineage, state);
     if (!base.is_in_source) base.to_source = in_source.tip->identities_to_head();
     if (!base.is_in_target) base.to_target = in_target.tip->identities_to_head();
   }
   for (const Candidate& each : lowest) bases.lowest.push_back(each.base);
+  for (MergeBase& base : bases.lowest) add_partial_effects(records, of_source, of_target, base);
+  add_partial_effects(records, of_source, of_target, bases.fork);
   std::ranges::sort(bases.lowest, std::greater(), [](const MergeBase& base) { return base.state.lsn; });
   bases.overlapping_request_id = find_overlapping_merge(records, of_target, of_source);
   if (bases.overlapping_request_id.empty())

@@ -54,11 +54,12 @@ struct MergeRecord {
   TimelineId snapshot{};              // The hidden snapshot of that state. It may no longer exist.
   std::set<std::string> contained{};  // The merges that the state has rows for.
   Identities to_target{};
-  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
   // These are set if the merge took only a part of its source, which is `origin`.
   Lineage origin{};
   std::set<std::string> in_origin{};  // as `contained`
   Identities to_origin{};
+  // Those of this merge, and of the earlier ones of that source (diff/merge/risks/partial_effects.h).
+  nlohmann::json partial_effects = nlohmann::json::array();
 };
 HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
                        (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
@@ -80,6 +81,8 @@ struct MergeBase {
   std::string request_id{};                         // The merge that has taken this state. It is empty for the fork.
   bool is_in_source = false, is_in_target = false;  // The state is an earlier one of that side's own timelines.
   Identities to_source{}, to_target{};
+  // Those of the partial merges that this state has, and whose rest only one side has. The target's are the last, and
+  // have the field "of_target".
   nlohmann::json partial_effects = nlohmann::json::array();
 };
 

@@ -80,6 +80,26 @@ TEST_F(MergeGraph, APartOfABranchIsAStateOfItsOwn) {
   EXPECT_EQ(bases(staging, {"b"}, main_, {"a"}).overlapping_request_id, "a");
 }
 
+TEST_F(MergeGraph, PartialEffectsBelongToTheSideThatHasTheRest) {
+  const auto effects = [&](TimelineId source, Ids in_source, TimelineId target, Ids in_target) {
+    return bases(source, in_source, target, in_target).lowest.at(0).partial_effects.dump();
+  };
+  const std::string of_source = R"([{"kind":"move"}])";
+  merge_part("a", dev_, 200, main_);
+  records_.back().partial_effects = nlohmann::json::parse(of_source);
+  EXPECT_EQ(effects(dev_, {}, main_, {"a"}), of_source);
+  EXPECT_EQ(effects(main_, {"a"}, dev_, {}), R"([{"kind":"move","of_target":true}])");
+
+  const TimelineId child = add(dev_, 250), staging = add(main_, 300);
+  merge("b", main_, 400, child, {"a"});
+  EXPECT_EQ(effects(child, {"b"}, main_, {"a"}), of_source);
+  EXPECT_EQ(effects(staging, {"a"}, main_, {"a"}), "[]");
+  merge("c", dev_, 300, staging);
+  EXPECT_EQ(effects(staging, {"a", "c"}, main_, {"a"}), of_source);
+  merge("d", dev_, 400, main_);
+  EXPECT_EQ(effects(dev_, {}, main_, {"a", "d"}), "[]");
+}
+
 TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatWasMergedIntoThatBranch) {
   const TimelineId staging = add(main_, 100);
   merge("a", dev_, 200, staging);

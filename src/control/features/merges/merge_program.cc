@@ -124,7 +124,6 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
                 {"base_request_id", plan.base_request_id},
                 {"identities", plan.to_target},
                 {"migration_changes_schema", plan.copy.has_other_schema},
-                {"target_branch_id", request.target_branch_id},
                 {"partial_effects", choices.migration.empty() ? plan.partial_effects : plan.copy.partial_effects},
                 {"rules", plan.rules},
                 {"planted_bug", choices.planted_bug},
@@ -210,12 +209,13 @@ std::set<std::string> MergeLog::request_ids() const {
   return ids;
 }
 
-Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, bool waits) {
-  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"wait", waits}};
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const std::string& awaited_id) {
+  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"wait_for", awaited_id}};
   HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
   MergeLog log;
   for (const json& row : result.at("merges"))
     log.xids[row.at("request_id").get_to(log.last_request_id)] = row.at("xid").get<uint64_t>();
+  if (result.contains("identities")) log.awaited = result.get<MergedIdentities>();
   return log;
 }
 

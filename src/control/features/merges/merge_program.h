@@ -69,10 +69,11 @@ Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jo
 struct MergeLog {
   std::map<std::string, uint64_t> xids;  // by the request id
   std::string last_request_id;
+  std::optional<MergedIdentities> awaited;  // It is set if the awaited request has a row.
 
   std::set<std::string> request_ids() const;
 };
-// With `waits`, the connection must be to a primary, and this first waits until no merge is running there.
-Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, bool waits = false);
+// With `awaited_id`, the connection must be to a primary, and this first waits until no merge is running there.
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const std::string& awaited_id = "");
 
 }  // namespace helium::merges

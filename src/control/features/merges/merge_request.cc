@@ -78,10 +78,8 @@ void adapt_migration_hints(const MergeRequest& request, json& result) {
 
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
   adapt_migration_hints(request, result);
-  if (result.value("outcome", "") == "merged") {
-    request.identities = result.value("identities", Identities());
-    request.base_identities = result.value("base_identities", Identities());
-  }
+  if (result.value("outcome", "") == "merged")
+    request.identities = {result.value("identities", Identities()), result.value("base_identities", Identities())};
   for (const char* field :
        {"scripts", "diff_digest", "effects_digest", "identities", "base_identities", "unused_resolutions"})
     result.erase(field);
@@ -149,21 +147,15 @@ MergeRecord record_of(const MergeRequest& request) {
                      .merged = plan.source_lineage,
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
-                     .to_target = request.identities};
-  if (!request.is_partial_merge()) {
-    // The rest of the target's changes is still not merged. This merge has compared the rows of its migrations.
-    for (const json& effect : plan.partial_effects) {
-      if (effect.at("branch_id") == request.target_branch_id && effect.value("kind", "") != "migrated_rows")
-        record.partial_effects.push_back(effect);
-    }
-    return record;
-  }
+                     .to_target = request.identities.source_to_target};
+  if (!request.is_partial_merge()) return record;
   record.origin = std::exchange(record.merged, plan.copy.lineage);
   record.snapshot = plan.copy.state.timeline;
   record.in_origin = std::exchange(record.contained, plan.in_base);
-  record.partial_effects = plan.copy.partial_effects;
-  record.to_origin = request.choices.migration.empty() ? plan.copy.to_source : request.base_identities;
-  record.to_target = compose(record.to_origin, request.identities);
+  for (const json& effect : plan.copy.partial_effects)
+    if (!effect.value("of_target", false)) record.partial_effects.push_back(effect);
+  record.to_origin = request.choices.migration.empty() ? plan.copy.to_source : request.identities.base_to_source;
+  record.to_target = compose(record.to_origin, request.identities.source_to_target);
   return record;
 }
 
@@ -308,20 +300,21 @@ Status record_merge_result(MergeRequest& request, int64_t run, json result, cons
   HELIUM_TRY(check_run(request, run));
   const std::string outcome = result.value("outcome", "");
   if (outcome == "merged" || outcome == "blocked") keep_result(request, std::move(result), job_id);
-  if (outcome == "merged" || outcome == "already_merged")
+  if (outcome == "merged")
     end_as_merged(request, now);
   else if (outcome == "blocked")
     end_as_blocked(request);
   return {};
 }
 
-Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed,
-                           state::UnixMillis now) {
+Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed, state::UnixMillis now,
+                           MergedIdentities identities) {
   HELIUM_TRY(check_run(request, run));
   if (!has_committed) {
     request.error = "the merge was interrupted, and the target can no longer tell whether it has committed";
     end_run(request, kClosed);
   } else if (*has_committed) {
+    request.identities = std::move(identities);
     end_as_merged(request, now);
   } else {
     request.error = request.wants_cancel    ? "the merge was canceled, and nothing was changed"

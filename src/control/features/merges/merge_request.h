@@ -84,6 +84,12 @@ struct Resolution {
 };
 HELIUM_REQUIRED_FIELDS(Resolution, version, choice, values)
 
+// The objects that a merge has paired. Only the transaction in the target knows them, because it creates some of them.
+struct MergedIdentities {
+  Identities source_to_target{}, base_to_source{};  // The base is that of the diff.
+};
+HELIUM_REQUIRED_FIELDS(MergedIdentities, (identities, source_to_target), (base_identities, base_to_source))
+
 // The risk that the control plane itself refuses unless it is accepted. helium_diff knows the others.
 inline constexpr const char* kUnclearBase = "unclear_base";
 
@@ -134,10 +140,8 @@ struct MergeRequest {
   bool may_copy_protected = false;  // Whoever did that last, or else the creator, may copy all protected branches.
   Scripts scripts{};                // Those of the latest rehearsal.
   json result{};                    // The result of helium_diff's latest rehearsal or merge, without the scripts.
-  // From the source to the target, and from the diff's base to the source. They are set when the merge has
-  // committed, and are stored only in its record.
-  Identities identities{}, base_identities{};
-  std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
+  MergedIdentities identities{};    // They are set when the merge has committed, and are stored only in its record.
+  std::string report_job_id{};      // The job whose directory has the conflicts of `result`.
   // The digests of the diff that the latest rehearsal has read, and of the code that it has stored. A merge accepts no
   // others.
   std::string diff_digest{}, effects_digest{};
@@ -205,10 +209,12 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
 Status record_failure(MergeRequest& request, int64_t run, std::string error, bool needs_update = false);
 // Checks the approval and the target again. It must be stored before helium_diff starts.
 Status record_merge_start(MergeRequest& request, int64_t run, const state::TimelineConfig& target);
+// An outcome other than "merged" or "blocked" changes nothing, so that the target is asked.
 Status record_merge_result(MergeRequest& request, int64_t run, json result, const std::string& job_id,
                            state::UnixMillis now);
 // Records what the target says about an interrupted merge. `has_committed` is nullopt if the target will never answer.
-Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed,
-                           state::UnixMillis now);
+// `identities` are those in its row of the merge.
+Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed, state::UnixMillis now,
+                           MergedIdentities identities = {});
 
 }  // namespace helium::merges

@@ -33,17 +33,13 @@ bool may_revert(const WriteCounts& written, uint32_t table_oid, const MergeInput
   });
 }
 
-bool is_of_target(const MergeInput& input, const PartialEffect& effect) {
-  return effect.branch_id == input.target_branch_id;
-}
-
 // Returns true if this is a merge of some tables, and merges after the effect have taken the rows of all of them. Those
 // merges have reported the effect, and it does not concern later rows. `effect` is an element of the input's list.
 bool is_settled(const MergeInput& input, const Summary& summary, const PartialEffect& effect) {
   const auto later = input.partial_effects | std::views::drop(&effect - input.partial_effects.data());
   return !summary.table_filters.empty() && std::ranges::all_of(summary.tables, [&](const DiffTable& changes) {
     return std::ranges::any_of(later, [&](const PartialEffect& each) {
-      return each.kind == PartialEffect::Kind::kTakenRows && each.branch_id == input.source.branch_id &&
+      return each.kind == PartialEffect::Kind::kTakenRows && !each.is_of_target &&
              each.text == changes.relation().display_name() &&
              (each.table_oid == 0 || (changes.a && changes.a->oid == each.table_oid));
     });
@@ -80,8 +76,7 @@ std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const S
   // The list is in the order of the merges. `table` is one of the source, or kNone.
   const auto add = [&](PartialEffect::Kind kind, std::string text, schema::ObjectId table = schema::kNone,
                        uint32_t child_oid = 0) {
-    PartialEffect effect{
-        .kind = kind, .branch_id = input.source.branch_id, .text = std::move(text), .child_oid = child_oid};
+    PartialEffect effect{.kind = kind, .text = std::move(text), .child_oid = child_oid};
     if (table != schema::kNone) {
       effect.schema = source.b[source.b.schema_of(table)].name;
       effect.table = source.b[table].name;
@@ -120,7 +115,7 @@ std::vector<std::string> find_moves_of_source(const MergeInput& input, const Sum
   const schema::Catalog& base = merge.source().a;
   std::vector<std::string> texts;
   for (const PartialEffect& effect : input.partial_effects) {
-    if (effect.kind != PartialEffect::Kind::kMove || is_of_target(input, effect)) continue;
+    if (effect.kind != PartialEffect::Kind::kMove || effect.is_of_target) continue;
     const std::vector<schema::ObjectId> tables = find_tables_of(effect, base);
     const auto has_its_rows = [&](const DiffTable& changes) {
       const schema::ObjectId id = changes.a ? base.find_relation(changes.a->oid) : schema::kNone;
@@ -137,7 +132,7 @@ Result<std::vector<std::string>> find_moves_of_target(Session& target, BaseRows&
                                                       const schema::SchemaMerge& merge) {
   std::vector<std::string> texts;
   for (const PartialEffect& effect : input.partial_effects) {
-    if (effect.kind != PartialEffect::Kind::kMove || !is_of_target(input, effect)) continue;
+    if (effect.kind != PartialEffect::Kind::kMove || !effect.is_of_target) continue;
     const std::vector<schema::ObjectId> tables = find_tables_of(effect, merge.target().a);
     bool has_its_rows = tables.empty();
     for (const schema::ObjectId table : tables) {
@@ -190,7 +185,7 @@ MigrationSigns find_signs_of_source(const MergeInput& input, const Summary& summ
   }
   std::optional<schema::CatalogIndex> base_index;
   for (const PartialEffect& effect : input.partial_effects) {
-    if (is_of_target(input, effect) || is_settled(input, summary, effect)) continue;
+    if (effect.is_of_target || is_settled(input, summary, effect)) continue;
     if (effect.kind == PartialEffect::Kind::kDrop) add_drop(effect.text, signs);
     if (effect.kind != PartialEffect::Kind::kNewColumn) continue;
     if (!base_index) base_index.emplace(source.a);
@@ -203,7 +198,7 @@ MigrationSigns find_signs_of_target(const MergeInput& input, const schema::Schem
                                     const SharedChanges& shared) {
   MigrationSigns signs = find_migration_signs(merge.target(), shared);
   for (const PartialEffect& effect : input.partial_effects)
-    if (effect.kind == PartialEffect::Kind::kDrop && is_of_target(input, effect)) add_drop(effect.text, signs);
+    if (effect.kind == PartialEffect::Kind::kDrop && effect.is_of_target) add_drop(effect.text, signs);
   return signs;
 }
 
@@ -214,8 +209,8 @@ Status check_migrated_rows(Session& target, BaseRows& base, const MergeInput& in
     if (effect.kind != PartialEffect::Kind::kMigratedRows || !input.merges_rows) continue;
     const schema::Catalog& copy = merge.target().a;
     for (const schema::ObjectId table : find_tables_of(effect, copy)) {
-      bool differs = !is_of_target(input, effect) && may_revert(effect.writes, copy[table].oid, input, summary);
-      if (is_of_target(input, effect) && input.migration.empty()) {
+      bool differs = !effect.is_of_target && may_revert(effect.writes, copy[table].oid, input, summary);
+      if (effect.is_of_target && input.migration.empty()) {
         HELIUM_ASSIGN(const bool is_unchanged, base.is_table_unchanged(target, merge.target(), table));
         differs = !is_unchanged;
       }

@@ -22,7 +22,7 @@ namespace helium::diff::merge {
 std::vector<PartialEffect> list_partial_effects(const MergeInput& input, const Summary& summary,
                                                 const schema::SchemaMerge& merge, const DataMoves& moves);
 
-// The functions below return the texts of effects. An effect of a third branch counts as the source's.
+// The functions below return the texts of effects.
 
 // Returns the moves whose rows the diff has, or whose rows the target has. Errors: those of the sessions.
 std::vector<std::string> find_moves_of_source(const MergeInput& input, const Summary& summary,
