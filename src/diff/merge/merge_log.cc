@@ -16,6 +16,9 @@ namespace {
 
 constexpr int64_t kAdvisoryLockKey = 0x68656c69756d4d47;  // "heliumMG". All releases must use the same key.
 
+// The control plane stores the identities of each merge. This is enough for about 200,000 objects and columns.
+constexpr size_t kMaxIdentitiesBytes = 8 << 20;
+
 // The statistics target makes ANALYZE of a stage fast. Its key is unique, so a small sample describes it well.
 // Another replication role would skip the foreign keys, but not every role may name that setting.
 constexpr const char* kWritingSettings = R"(
@@ -52,10 +55,13 @@ nlohmann::json identities_json(const schema::Identities& identities, const schem
   return {{"identities", identities}, {"base_identities", base_identities}};
 }
 
-// read_history() must have checked the table.
+// read_history() must have checked the table. Its owner can have changed the row.
 Result<nlohmann::json> read_identities(Session& session, const std::string& request_id) {
-  HELIUM_ASSIGN(const Row row,
-                session.query_one("SELECT identities FROM helium.merges WHERE request_id = $1", {request_id}));
+  HELIUM_ASSIGN(
+      const Row row,
+      session.query_one(
+          "SELECT CASE WHEN octet_length(identities) <= $2 THEN identities ELSE '' END FROM helium.merges WHERE request_id = $1",
+          {request_id, std::to_string(kMaxIdentitiesBytes)}));
   try {
     const nlohmann::json stored = nlohmann::json::parse(row.text(0));
     return Result<nlohmann::json>(std::in_place,
@@ -147,15 +153,19 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
 }
 
 Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome) {
+  const std::string identities = identities_json(outcome.identities, outcome.base_identities).dump();
+  if (identities.size() > kMaxIdentitiesBytes) {
+    return fail(ErrorCode::kInvalid, "record the merge: the branch has too many new objects and columns",
+                "Create its tables in the target instead, and copy their rows with pg_dump.");
+  }
   HELIUM_TRY(create_helium_table(session, "merges", kMergesColumns));
   HELIUM_ASSIGN(
       const Row inserted,
-      session.query_one(
-          kInsertMerge,
-          {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id, to_string(Lsn(row.source_lsn)),
-           to_string(Lsn(row.base_lsn)), array_text({row.tables.begin(), row.tables.end()}),
-           array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest, std::to_string(row.rows_xid),
-           row.replaces_rows ? "t" : "f", identities_json(outcome.identities, outcome.base_identities).dump()}));
+      session.query_one(kInsertMerge, {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id,
+                                       to_string(Lsn(row.source_lsn)), to_string(Lsn(row.base_lsn)),
+                                       array_text({row.tables.begin(), row.tables.end()}),
+                                       array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest,
+                                       std::to_string(row.rows_xid), row.replaces_rows ? "t" : "f", identities}));
   HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE"));
   return static_cast<uint64_t>(inserted.number(0));
 }

@@ -34,7 +34,8 @@ LoggedMerge describe_request(const MergeInput& input, const Summary& summary, co
 // Adds a problem if the request would repeat an undo or a migration. It is pure.
 void check_history(const MergeHistory& history, const LoggedMerge& request, Outcome& outcome);
 
-// Inserts the row with the identities of `outcome`, and returns the id of the transaction.
+// Inserts the row with the identities of `outcome`, and returns the id of the transaction. Errors: also
+// kInvalid if the identities are too large.
 Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome);
 
 // The job "merges".

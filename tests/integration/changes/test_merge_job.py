@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from merge_support import Database, fork, merge_server, resolve, rules, run_job, totals  # noqa: F401
+from merge_support import Database, finish_job, fork, merge_server, resolve, rules, run_job, start_job, totals  # noqa: F401
 
 PRODUCTS = """CREATE TABLE product (id int PRIMARY KEY, name text, price numeric, stock int);
               INSERT INTO product SELECT i, 'p' || i, i, 10 FROM generate_series(1, 6) i;"""
@@ -40,6 +40,11 @@ def test_columns_are_combined_and_a_request_is_applied_once(fork):
     assert f.target.sql("SELECT xmin::text::bigint, source_lsn FROM helium.merges") == [(result["xid"], "0/10001000")]
     f.blocked("base_changed", request_id="mr-2", expected_previous=None)
     f.merge(request_id="mr-2", expected_previous="mr-1", **options)
+
+    awaited = {"job": "merges", "target": f.target.dsn, "wait_for": "mr-1"}
+    assert run_job(awaited)["identities"] == result["identities"]
+    f.target.sql("UPDATE helium.merges SET identities = identities || repeat(' ', 9000000)")
+    assert "the row of mr-1 in helium.merges was changed" in str(finish_job(start_job(awaited)))
 
 
 def test_each_kind_of_conflict_blocks_until_it_has_a_current_resolution(fork):

@@ -158,7 +158,7 @@ def test_a_risk_of_another_kind_does_not_hide_a_conversion(main, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("way", ["child", "sibling", "staging"])
+@pytest.mark.parametrize("way", ["child", "sibling", "staging", "a table of staging"])
 def test_a_third_branch_does_not_hide_a_move(main, tmp_path, way):
     other, dev = main.child(), main.child()
     take_steps(dev, main, [ADD + FILL, SCHEMA, InTarget(INDEX)], tmp_path)
@@ -171,7 +171,7 @@ def test_a_third_branch_does_not_hide_a_move(main, tmp_path, way):
         merge(other, dev)
     else:
         source = main.child()
-        merge(dev, source)
+        merge(dev, source, *([] if way == "staging" else ["--table", "product"]))
     main.sql(NEW_PRODUCT)
     stopped = run(main, "merge", source.id, "--into", main.id, "--yes", check=False)
     assert stopped.returncode == 1 and "filled column" in stopped.stderr, stopped

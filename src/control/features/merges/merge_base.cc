@@ -63,8 +63,9 @@ class Ancestry {
           if (const auto found = records.find(id); found != records.end())
             add_merged(found->second, found->second.to_target, tips_[done]);
       }
+      // A source without changes of its own is an ancestor of the merged state, so it cannot descend from it too.
       for (const auto& [id, record] : records)
-        if (!record.origin.empty() && has(record.origin[0]))
+        if (!record.origin.empty() && has(record.origin[0]) && !lineage_has(record.merged, record.origin[0]))
           add_merged(record, record.to_origin, *reach_.at(record.origin[0].timeline).tip);
     }
   }
@@ -137,15 +138,20 @@ std::string find_overlapping_merge(const RecordsById& records, const Ancestry& o
   return "";
 }
 
-// Returns the partial merges whose part is in `base`, and whose rest is only in `side`. The oldest is the first. It
-// leaves out a merge if a later one has its effects.
+// Returns the partial merges whose part is in `base`, and of whose rest `side` has more than `base`. The oldest is the
+// first. It leaves out a merge if a later one has its effects.
 std::vector<const MergeRecord*> find_unfinished_merges(const RecordsById& records, const Ancestry& base,
                                                        const Ancestry& side) {
+  std::list<Ancestry> partly_merged;  // the sources of which only `side` has got a part
+  for (const auto& [id, record] : records) {
+    if (!record.origin.empty() && side.has(record.merged[0]) && !base.has(record.merged[0]))
+      partly_merged.emplace_back(records, record.origin, record.in_origin);
+  }
   std::vector<const MergeRecord*> found;
   for (const auto& [id, record] : records) {
-    if (!record.origin.empty() && base.has(record.merged[0]) && !base.has(record.origin[0]) &&
-        side.has(record.origin[0]))
-      found.push_back(&record);
+    if (record.origin.empty() || !base.has(record.merged[0]) || base.has(record.origin[0])) continue;
+    const auto has_rest = [&](const Ancestry& each) { return each.has(record.origin[0]); };
+    if (has_rest(side) || std::ranges::any_of(partly_merged, has_rest)) found.push_back(&record);
   }
   std::ranges::sort(found, std::greater(), &MergeRecord::merged_at);
   for (size_t i = 0; i < found.size(); ++i) {

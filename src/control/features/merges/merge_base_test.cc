@@ -100,6 +100,14 @@ TEST_F(MergeGraph, PartialEffectsBelongToTheSideThatHasTheRest) {
   EXPECT_EQ(effects(dev_, {}, main_, {"a", "d"}), "[]");
 }
 
+TEST_F(MergeGraph, AMigrationOfASourceWithoutChangesIsAChangeOfTheTarget) {
+  merge("a", dev_, 200, main_);
+  const TimelineId copy{{1, 1}};  // The search sees it before the source.
+  tenant_.timelines.push_back({.id = copy, .ancestor_id = dev_, .start_lsn = Lsn(200)});
+  merge("b", copy, 210, main_).origin = lineage_of(tenant_, at(dev_, 200));
+  EXPECT_EQ(base(dev_, {}, main_, {"a", "b"}), "a@200");
+}
+
 TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatWasMergedIntoThatBranch) {
   const TimelineId staging = add(main_, 100);
   merge("a", dev_, 200, staging);
