@@ -63,7 +63,7 @@ Result<nlohmann::json> read_identities(Session& session, const std::string& requ
           "SELECT CASE WHEN octet_length(identities) <= $2 THEN identities ELSE '' END FROM helium.merges WHERE request_id = $1",
           {request_id, std::to_string(kMaxIdentitiesBytes)}));
   try {
-    const nlohmann::json stored = nlohmann::json::parse(row.text(0));
+    const nlohmann::json stored = parse_json(row.text(0));
     return Result<nlohmann::json>(std::in_place,
                                   identities_json(stored.at("identities"), stored.at("base_identities")));
   } catch (const nlohmann::json::exception&) {

@@ -83,7 +83,8 @@ def test_quickstart_and_the_quick_check_on_debian_13(make_machine):
     shutil.copy(shutil.which("micromamba"), machine.root / "usr/local/bin")  # The system's GCC, CMake and Node.js are too old.
     # The downloads come first, because the booted machine has no network.
     machine.run("apt-get -qq install --no-install-recommends git && git config --global safe.directory '*' && "
-                "git clone /srv/source /srv/helium && cd /srv/helium && scripts/deps build check && scripts/build", 2 * HOURS)
+                "git clone /srv/source /srv/helium && cd /srv/helium && scripts/deps build check && scripts/build && "
+                "./check test_workflows_pass_actionlint", 2 * HOURS)
     machine.boot()
     tour = machine.run("cd /srv/helium && ./quickstart && build/bin/helium stop", HOURS)
     assert "no data was lost" in tour and "Merged 'prices_1' into 'main'" in tour

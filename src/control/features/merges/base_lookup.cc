@@ -2,9 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <thread>
+
 #include "control/features/jobs/diffs.h"
 #include "control/features/merges/merge_program.h"
-#include "control/features/merges/merge_runner.h"
 #include "control/features/merges/merge_store.h"
 
 namespace helium::merges {
@@ -24,14 +25,20 @@ Result<std::vector<MergeRecord>> records_of_database(const state::Cluster& clust
 
 // Only the stored record of a merge has its identities, so this waits for those that either head contains.
 Status await_records(const state::Cluster& cluster, const TenantId& tenant, const Head& source, const Head& target) {
-  constexpr Timeout kWait{30'000};
+  constexpr int kPolls = 150;
+  constexpr Timeout kPollInterval{200};
   HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, tenant, /*only_open=*/true));
   for (const auto& [number, request] : open) {
     if (!request.may_have_committed || request.kind != RequestKind::kMerge ||
         (!source.contained.contains(request.id) && !target.contained.contains(request.id)))
       continue;
-    HELIUM_ASSIGN(const MergeRequest later, await_request(cluster, tenant, request.id, kWait));
-    if (!later.may_have_committed) continue;
+    bool is_pending = true;
+    for (int poll = 0; poll < kPolls && is_pending; ++poll) {
+      std::this_thread::sleep_for(kPollInterval);
+      HELIUM_ASSIGN(const MergeRequest later, load_request(cluster, tenant, request.id));
+      is_pending = later.may_have_committed;
+    }
+    if (!is_pending) continue;
     return fail(kNotAllowed, fmt::format("the earlier merge {} was interrupted, and has not ended yet", request.id),
                 "Try again when that merge request is no longer merging.");
   }

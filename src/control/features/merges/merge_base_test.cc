@@ -86,7 +86,7 @@ TEST_F(MergeGraph, PartialEffectsBelongToTheSideThatHasTheRest) {
   };
   const std::string of_source = R"([{"kind":"move"}])";
   merge_part("a", dev_, 200, main_);
-  records_.back().partial_effects = nlohmann::json::parse(of_source);
+  records_.back().partial_effects.push_back(nlohmann::json::object({{"kind", "move"}}));
   EXPECT_EQ(effects(dev_, {}, main_, {"a"}), of_source);
   EXPECT_EQ(effects(main_, {"a"}, dev_, {}), R"([{"kind":"move","of_target":true}])");
 
