@@ -30,17 +30,19 @@ namespace {
 namespace fs = std::filesystem;
 using wire::ServerMessage;
 
+// Ends a test that would hang. It is long, because a large response takes many seconds on a busy or emulated machine.
+constexpr Timeout kSocketTimeout = std::chrono::minutes(2);
+
 class Client {
  public:
   Client(uint16_t port, const TenantTimelineId& id, uint64_t term, const ClusterIdentity& cluster = {})
-      : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
-    set_recv_timeout(socket_, std::chrono::seconds(10));
+      : socket_(*tcp_connect({"127.0.0.1", port}, kSocketTimeout)) {
+    set_recv_timeout(socket_, kSocketTimeout);
     if (cluster.is_known()) send(wire::encode(wire::ClusterName{cluster}));
     send(wire::encode(wire::Hello{id, term, term > 0}));
   }
-  Client(uint16_t port, const wire::Hello& hello)
-      : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
-    set_recv_timeout(socket_, std::chrono::seconds(10));
+  Client(uint16_t port, const wire::Hello& hello) : socket_(*tcp_connect({"127.0.0.1", port}, kSocketTimeout)) {
+    set_recv_timeout(socket_, kSocketTimeout);
     send(wire::encode(hello));
   }
   void send(const Bytes& frame) { EXPECT_TRUE(send_all(socket_, frame).has_value()); }
@@ -55,6 +57,10 @@ class Client {
     payload_.resize(header.payload_size);
     HELIUM_TRY(recv_exact(socket_, payload_));
     return wire::decode_server_message(header.type, payload_);
+  }
+  bool is_disconnected() {  // Waits until the server closes the connection or sends a message.
+    const auto message = receive();
+    return !message && message.error().code != ErrorCode::kTimeout;
   }
   template <typename T>
   T expect() {
@@ -141,7 +147,11 @@ TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
   client.send(encode(wire::BootstrapFilesRequest{1, lsn, {}}));
   wire::ReplyAssembler assembler;
   std::optional<ServerMessage> whole;
-  while (!whole) whole = assembler.add(client.receive().value()).value();
+  while (!whole) {
+    auto part = client.receive();
+    ASSERT_TRUE(part.has_value()) << part.error().message;
+    whole = assembler.add(std::move(*part)).value();
+  }
   const wire::BootstrapPiece& file = std::get<wire::BootstrapFilesReply>(*whole).pieces.at(0);
   EXPECT_EQ(file.path, "pg_twophase/000003EA");
   EXPECT_EQ(file.content.size(), state.size() + 4);  // The file adds a CRC.
@@ -224,7 +234,7 @@ TEST_F(PageService, WithoutAThreadAConnectionIsRefusedAndOthersGoOn) {
   client.expect<wire::HelloAck>();
   simulate_thread_limit = true;
   Client refused(server_->port(), id_, 0);
-  EXPECT_FALSE(refused.receive().has_value());
+  EXPECT_TRUE(refused.is_disconnected());
   simulate_thread_limit = false;
   client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 1u);
@@ -257,7 +267,7 @@ TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   ASSERT_EQ(connected, 0);
   const Bytes hello = wire::encode(wire::Hello{id_, 0, false});
   ASSERT_TRUE(send_all(waiting, hello).has_value());
-  set_recv_timeout(waiting, std::chrono::seconds(10));
+  set_recv_timeout(waiting, kSocketTimeout);
   std::array<std::byte, 8> response;
   EXPECT_TRUE(recv_exact(waiting, response).has_value())
       << "the waiting connection must be served once a file descriptor is free";
@@ -311,7 +321,7 @@ TEST_F(PageService, ASupersededComputeIsNotifiedImmediatelyAndDisconnected) {
   const auto error_reply = old_compute.expect<wire::ErrorReply>();
   EXPECT_EQ(error_reply.request_id, 0u);
   EXPECT_EQ(error_reply.error.code, ErrorCode::kFenced);
-  EXPECT_FALSE(old_compute.receive().has_value());
+  EXPECT_TRUE(old_compute.is_disconnected());
   Client again(server_->port(), id_, 3);
   EXPECT_EQ(again.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
   tool.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
@@ -527,13 +537,13 @@ TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   EXPECT_EQ(error_reply.request_id, 0u);
   EXPECT_EQ(error_reply.error.code, ErrorCode::kUnavailable)
       << "the error must be retryable, so that the client reconnects";
-  EXPECT_FALSE(client.receive().has_value());
+  EXPECT_TRUE(client.is_disconnected());
 }
 
 TEST_F(PageService, ProtocolViolationsAreRefused) {
-  const Fd http = std::move(*tcp_connect({"127.0.0.1", server_->port()}, std::chrono::seconds(5)));
+  const Fd http = std::move(*tcp_connect({"127.0.0.1", server_->port()}, kSocketTimeout));
   ASSERT_TRUE(send_all(http, as_bytes("GET / HTTP/1.1\r\n\r\n")).has_value());
-  set_recv_timeout(http, std::chrono::seconds(10));
+  set_recv_timeout(http, kSocketTimeout);
   std::array<std::byte, 4096> response;
   EXPECT_TRUE(recv_some(http, response).has_value())
       << "the server must reply with an error before it closes the connection";
@@ -555,7 +565,7 @@ TEST_F(PageService, AComputeOfAnotherClusterIsRefusedAndFencesNobody) {
   EXPECT_EQ(refusal.error.code, ErrorCode::kInvalid);
   EXPECT_NE(refusal.error.message.find("cluster 1111 in '/one', not to cluster 2222 in '/two'"), std::string::npos)
       << refusal.error.message;
-  EXPECT_FALSE(other.receive().has_value());
+  EXPECT_TRUE(other.is_disconnected());
   ours.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(ours.expect<wire::GetPagesReply>().pages.size(), 1u);
 }
