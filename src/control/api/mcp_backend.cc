@@ -116,7 +116,8 @@ mcp::UnmergedRange unmerged_range(const state::TenantConfig& tenant, const state
     if (is_undo || record.source_branch_id != source.branch.id || record.database != database) continue;
     const Lsn lsn = lsn_in(record.origin.empty() ? record.merged : record.origin);
     in_any = std::max(in_any, lsn);
-    if (record.target_branch_id == target.branch.id) in_target = std::max(in_target, lsn);
+    if (record.target_branch_id == target.branch.id && record.outcome == merges::MergeOutcome::kCommitted)
+      in_target = std::max(in_target, lsn);
   }
   // What was merged into another branch may have reached the target too, and must not run twice.
   return {in_any, in_any != in_target || !in_target.is_valid()};

@@ -44,7 +44,7 @@ def source(load):
 
 
 @contextlib.contextmanager
-def control_dies(cluster, failpoint, step):
+def control_dies(cluster, failpoint, step, before_restart=lambda: None):
     cluster.kill("control")
     cluster.start_control_to_crash(**{failpoint: step})
     pid = cluster.pid("control")
@@ -52,6 +52,7 @@ def control_dies(cluster, failpoint, step):
         with contextlib.suppress(OSError):
             yield
         wait_until(lambda: not pid_alive(pid), 180, f"helium_control to exit {step}")
+        before_restart()
     finally:
         cluster.start()
 
@@ -109,6 +110,33 @@ def test_a_merge_whose_result_was_lost_keeps_its_pairs_of_columns(api, choices):
     source.sql("INSERT INTO product VALUES (1, 80)")
     open_merge(source, target).expect("ready").post("merge").expect("merged")
     assert rows(target, "SELECT stock, total, gross FROM product") == [(None, 80, None)]
+
+
+@LONG
+@pytest.mark.parametrize("step, has_committed", [("before program", False), ("after commit", True)])
+def test_a_merge_with_an_unknown_outcome_is_not_repeated(api, step, has_committed):
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source = target.child()
+    source.sql("INSERT INTO event VALUES (1)")
+    open_merge(source, target).expect("ready").post("merge").expect("merged")
+    source.sql("INSERT INTO event VALUES (2)")
+    request = open_merge(source, target).expect("ready")
+    with contextlib.closing(target.connect()) as owner:
+        with control_dies(api.cluster, "merge_dies_at", step, lambda: owner.execute("ALTER TABLE helium.merges RENAME request_id TO hidden")):
+            request.post("merge", wait=False)
+        request.post("close").expect("closed", "can no longer tell")
+        owner.execute("ALTER TABLE helium.merges RENAME hidden TO request_id")
+    source.sql("INSERT INTO event VALUES (3)")
+    for branch in (target.child(), target):
+        again = open_merge(source, branch)
+        if has_committed:
+            again.expect("failed", f"the earlier merge {request['id']} was interrupted").patch(accept=["unclear_base"])
+        again.expect("ready").post("merge").expect("merged")
+        assert rows(branch, "SELECT n FROM event ORDER BY n") == [(1,), (2,), (3,)]
+    source.sql("INSERT INTO event VALUES (4)")
+    open_merge(source, target).expect("ready").post("merge").expect("merged")
+    assert rows(target, "SELECT n FROM event ORDER BY n") == [(1,), (2,), (3,), (4,)]
 
 
 def find_child(pid, program):

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "control/features/jobs/diffs.h"
 #include "control/features/merges/merge_program.h"
 #include "control/features/merges/merge_store.h"
@@ -23,28 +21,6 @@ Result<std::vector<MergeRecord>> records_of_database(const state::Cluster& clust
   return records;
 }
 
-// Only the stored record of a merge has its identities, so this waits for those that either head contains.
-Status await_records(const state::Cluster& cluster, const TenantId& tenant, const Head& source, const Head& target) {
-  constexpr int kPolls = 150;
-  constexpr Timeout kPollInterval{200};
-  HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, tenant, /*only_open=*/true));
-  for (const auto& [number, request] : open) {
-    if (!request.may_have_committed || request.kind != RequestKind::kMerge ||
-        (!source.contained.contains(request.id) && !target.contained.contains(request.id)))
-      continue;
-    bool is_pending = true;
-    for (int poll = 0; poll < kPolls && is_pending; ++poll) {
-      std::this_thread::sleep_for(kPollInterval);
-      HELIUM_ASSIGN(const MergeRequest later, load_request(cluster, tenant, request.id));
-      is_pending = later.may_have_committed;
-    }
-    if (!is_pending) continue;
-    return fail(kNotAllowed, fmt::format("the earlier merge {} was interrupted, and has not ended yet", request.id),
-                "Try again when that merge request is no longer merging.");
-  }
-  return {};
-}
-
 // PostgreSQL writes WAL even when it is idle. So two branches that were created one after the other can have a fork
 // that is later than a merged state's, but has nothing more.
 bool adds_nothing(jobs::Job& job, const state::TenantConfig& tenant, const MergeBase& base, const MergeBase& other) {
@@ -59,6 +35,23 @@ Error unclear_base(std::string reason, std::string_view advice) {
           .message = "the merge is refused, because " + reason,
           .hint = fmt::format(
               "{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.", advice)};
+}
+
+// Without the identities of a merge, a column that was renamed after it could be taken for another one.
+Status check_identities(const MergeBase& base, bool accepts_unclear_base) {
+  for (const auto& [id, outcome] : base.unverified_merges) {
+    if (outcome == MergeOutcome::kPending) {
+      return fail(kNotAllowed, fmt::format("the earlier merge {} has not ended yet", id),
+                  "Try again when that merge request is no longer merging.");
+    }
+    if (accepts_unclear_base) continue;
+    return fail(
+        kNotAllowed,
+        fmt::format("the merge is refused, because the earlier merge {} was interrupted and could not be verified", id),
+        "With --accept unclear-base, Helium pairs the tables and columns of that merge by their names. Do that "
+        "only if none of them was renamed since.");
+  }
+  return {};
 }
 
 }  // namespace
@@ -86,7 +79,6 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
                                     const Choices& choices) {
   const bool accepts_unclear_base = choices.accepted.contains(kUnclearBase);
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-  HELIUM_TRY(await_records(*cluster, job.tenant(), source, target));
   HELIUM_ASSIGN(const std::vector<MergeRecord> records, records_of_database(*cluster, job.tenant(), login.database));
   HELIUM_TRY(cluster->refresh());  // The timelines must be at least as new as the records.
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, job.tenant()));
@@ -120,6 +112,7 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
     const Result<jobs::State> leased = jobs::lease_state(*cluster, base.state);
     if (!leased && leased.error().code == kInvalidRequest) continue;
     HELIUM_ASSIGN(base.state, leased);
+    HELIUM_TRY(check_identities(base, accepts_unclear_base));
     return std::move(base);
   }
   return fail(

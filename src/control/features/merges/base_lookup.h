@@ -14,7 +14,7 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
 
 // Returns a base with a lease. If `choices` accept kUnclearBase, it takes the newest one that is stored where it would
 // otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, if their base is no
-// longer stored, or if they contain a merge whose request does not end.
+// longer stored, or if a side has got the base through a merge that is not verified.
 Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
                                     const Choices& choices);
 

@@ -48,6 +48,10 @@ class Ancestry {
     Identities identities_to_head() const {
       return next ? compose(*identities, next->identities_to_head()) : Identities();
     }
+    void add_unverified_merges(std::map<std::string, MergeOutcome>& found) const {
+      for (const Tip* each = this; each->next != nullptr; each = each->next)
+        if (each->record->outcome != MergeOutcome::kCommitted) found[each->record->request_id] = each->record->outcome;
+    }
   };
   struct Reach {
     Lsn lsn;
@@ -138,8 +142,9 @@ std::string find_overlapping_merge(const RecordsById& records, const Ancestry& o
   return "";
 }
 
-// Returns the partial merges whose part is in `base`, and of whose rest `side` has more than `base`. The oldest is the
-// first. It leaves out a merge if a later one has its effects.
+// A partial merge takes a part of its source, and leaves the rest. This returns the partial merges whose part `base`
+// has without the rest, while `side` has some or all of the rest. The oldest is the first. A merge is left out if the
+// record of a later one includes its effects.
 std::vector<const MergeRecord*> find_unfinished_merges(const RecordsById& records, const Ancestry& base,
                                                        const Ancestry& side) {
   std::list<Ancestry> partly_merged;  // the sources of which only `side` has got a part
@@ -263,8 +268,14 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
         retained_name(tenant, state, base.request_id.empty() ? TimelineId() : records[base.request_id].snapshot);
     base.is_in_source = lineage_has(source_lineage, state);
     base.is_in_target = lineage_has(target_lineage, state);
-    if (!base.is_in_source) base.to_source = in_source.tip->identities_to_head();
-    if (!base.is_in_target) base.to_target = in_target.tip->identities_to_head();
+    if (!base.is_in_source) {
+      base.to_source = in_source.tip->identities_to_head();
+      in_source.tip->add_unverified_merges(base.unverified_merges);
+    }
+    if (!base.is_in_target) {
+      base.to_target = in_target.tip->identities_to_head();
+      in_target.tip->add_unverified_merges(base.unverified_merges);
+    }
   }
   for (const Candidate& each : lowest) bases.lowest.push_back(each.base);
   for (MergeBase& base : bases.lowest) add_partial_effects(records, of_source, of_target, base);

@@ -64,6 +64,20 @@ TEST_F(MergeGraph, AChangeThatArrivedThroughAThirdBranchIsInTheBase) {
   EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"dev", "main"}}));
 }
 
+TEST_F(MergeGraph, AnUnverifiedMergeIsReportedWhileTheBaseArrivesThroughIt) {
+  using Outcomes = std::map<std::string, MergeOutcome>;
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge("b", staging, 300, main_, {"a"}).outcome = MergeOutcome::kUnknown;
+  EXPECT_EQ(bases(dev_, {}, main_, {}).lowest[0].unverified_merges, Outcomes());
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_merges, (Outcomes{{"b", MergeOutcome::kUnknown}}));
+  EXPECT_EQ(bases(main_, {"b"}, dev_, {}).lowest[0].unverified_merges, (Outcomes{{"b", MergeOutcome::kUnknown}}));
+  merge("c", dev_, 400, main_).outcome = MergeOutcome::kPending;
+  EXPECT_EQ(bases(dev_, {}, main_, {"b", "c"}).lowest[0].unverified_merges, (Outcomes{{"c", MergeOutcome::kPending}}));
+  records_.back().outcome = MergeOutcome::kCommitted;
+  EXPECT_EQ(bases(dev_, {}, main_, {"b", "c"}).lowest[0].unverified_merges, Outcomes());
+}
+
 TEST_F(MergeGraph, MergesThatCrossLeaveTwoBases) {
   merge("a", dev_, 200, main_);
   merge("b", main_, 150, dev_);

@@ -148,6 +148,10 @@ MergeRecord record_of(const MergeRequest& request) {
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
                      .to_target = request.identities.source_to_target};
+  if (request.status != kMerged) {
+    record.outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown;
+    record.merged_at = request.updated_at;
+  }
   if (!request.is_partial_merge()) return record;
   record.origin = std::exchange(record.merged, plan.copy.lineage);
   record.snapshot = plan.copy.state.timeline;
@@ -312,6 +316,7 @@ Status record_verification(MergeRequest& request, int64_t run, std::optional<boo
   HELIUM_TRY(check_run(request, run));
   if (!has_committed) {
     request.error = "the merge was interrupted, and the target can no longer tell whether it has committed";
+    request.has_unknown_outcome = true;
     end_run(request, kClosed);
   } else if (*has_committed) {
     request.identities = std::move(identities);

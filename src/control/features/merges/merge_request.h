@@ -136,12 +136,13 @@ struct MergeRequest {
   std::optional<Plan> plan{};
   bool needs_new_plan = true;
   Choices choices{};
-  int64_t edit_count = 0;           // How often users have sent choices or asked for an update.
-  bool may_copy_protected = false;  // Whoever did that last, or else the creator, may copy all protected branches.
-  Scripts scripts{};                // Those of the latest rehearsal.
-  json result{};                    // The result of helium_diff's latest rehearsal or merge, without the scripts.
-  MergedIdentities identities{};    // They are set when the merge has committed, and are stored only in its record.
-  std::string report_job_id{};      // The job whose directory has the conflicts of `result`.
+  int64_t edit_count = 0;            // How often users have sent choices or asked for an update.
+  bool may_copy_protected = false;   // Whoever did that last, or else the creator, may copy all protected branches.
+  Scripts scripts{};                 // Those of the latest rehearsal.
+  json result{};                     // The result of helium_diff's latest rehearsal or merge, without the scripts.
+  MergedIdentities identities{};     // They are set when the merge has committed, and are stored only in its record.
+  bool has_unknown_outcome = false;  // It is set when the verification is given up, and is stored only in the record.
+  std::string report_job_id{};       // The job whose directory has the conflicts of `result`.
   // The digests of the diff that the latest rehearsal has read, and of the code that it has stored. A merge accepts no
   // others.
   std::string diff_digest{}, effects_digest{};
@@ -181,7 +182,7 @@ HELIUM_REQUIRED_FIELDS(MergeRequest, (tenant_id, tenant), id, kind, title, descr
 // Returns the error for a request whose target is no longer on Plan::target_timeline.
 Error target_was_replaced(const MergeRequest& request);
 
-// Takes a merge that has a plan.
+// Takes a merge that has committed, or that may have.
 MergeRecord record_of(const MergeRequest& request);
 // Errors: kInvalidRequest if the choices do not suit each other or the request.
 Status check_choices(const MergeRequest& request, const Choices& choices);

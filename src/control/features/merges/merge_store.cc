@@ -124,11 +124,11 @@ Result<MergeRequest> change_request(state::Cluster& cluster, TenantId tenant, co
     const bool was_approved = request.is_approved();
     update_branch_names(cluster, request);
     HELIUM_TRY(change(request));
-    const bool is_new_merge =
-        request.status == RequestStatus::kMerged && old_status != request.status && request.kind == RequestKind::kMerge;
-    const MergeRecord record = is_new_merge ? record_of(request) : MergeRecord();
+    const bool has_merged = request.status == RequestStatus::kMerged && old_status != request.status;
+    const bool needs_record = request.kind == RequestKind::kMerge && (has_merged || request.has_unknown_outcome);
+    const MergeRecord record = needs_record ? record_of(request) : MergeRecord();
     HELIUM_TRY(stage_request(cluster, request));
-    if (is_new_merge) cluster.stage({kRecordKind, id, to_string(tenant), json_text(record)});
+    if (needs_record) cluster.stage({kRecordKind, id, to_string(tenant), json_text(record)});
     if (request.is_approved() && !was_approved) stage_request_event(cluster, request, "approved");
     if (request.status == old_status || request.needs_job()) return {};
     stage_request_event(cluster, request, enum_name(request.status));

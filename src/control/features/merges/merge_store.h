@@ -24,7 +24,7 @@ Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest reques
 // Errors: kObjectNotFound.
 Result<MergeRequest> load_request(const state::Cluster& cluster, const TenantId& tenant, const std::string& id);
 // Applies `change` under the cluster lock, and stores the request unless `change` fails. The same commit stores the
-// webhook events of the change, and the MergeRecord if the request has become merged.
+// webhook events of the change, and the MergeRecord if the request has become merged or its outcome is unknown.
 Result<MergeRequest> change_request(state::Cluster& cluster, TenantId tenant, const std::string& id,
                                     const std::function<Status(MergeRequest&)>& change);
 
