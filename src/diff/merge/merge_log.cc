@@ -172,7 +172,7 @@ Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Ou
 
 Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
-  const std::string awaited_id = job.value("wait_for", "");
+  const std::string awaited_id = job.value("wait_for", ""), wanted_id = job.value("identities_of", awaited_id);
   if (!awaited_id.empty()) {
     // A backend that can still commit a merge holds the lock. A standby does not see that lock, and refuses this
     // transaction.
@@ -184,8 +184,8 @@ Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   nlohmann::json result = nlohmann::json::object();
   for (const LoggedMerge& row : history) {
     merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
-    if (row.request_id != awaited_id || awaited_id.empty()) continue;
-    HELIUM_ASSIGN(result, read_identities(*session, awaited_id));
+    if (row.request_id != wanted_id || wanted_id.empty()) continue;
+    HELIUM_ASSIGN(result, read_identities(*session, wanted_id));
   }
   result["merges"] = std::move(merges);
   return Result<nlohmann::json>(std::in_place, std::move(result));

@@ -97,11 +97,7 @@ def test_control_dies_during_the_merge(api, load, source, step, status):
 @LONG
 @pytest.mark.parametrize("choices", [{}, {"schema_only": True}, {"migration": "ALTER TABLE product ADD gross int"}], ids=["all", "schema", "migration"])
 def test_a_merge_whose_result_was_lost_keeps_its_pairs_of_columns(api, choices):
-    target = api.project()
-    target.sql("CREATE TABLE product (id int PRIMARY KEY)")
-    source = target.child()
-    target.sql("ALTER TABLE product ADD stock int")
-    source.sql("ALTER TABLE product ADD gross int")
+    source, target = branches_with_two_new_columns(api)
     request = open_merge(source, target, **choices).expect("ready")
     with control_dies(api.cluster, "merge_dies_at", "after commit"):
         request.post("merge", wait=False)
@@ -112,31 +108,103 @@ def test_a_merge_whose_result_was_lost_keeps_its_pairs_of_columns(api, choices):
     assert rows(target, "SELECT stock, total, gross FROM product") == [(None, 80, None)]
 
 
+HIDE_ROWS, SHOW_ROWS = "ALTER TABLE helium.merges RENAME request_id TO hidden", "ALTER TABLE helium.merges RENAME hidden TO request_id"
+EVENTS = "SELECT n FROM event ORDER BY n"
+
+
+def merge_without_verification(source, target, step="after commit", **choices):
+    """Returns a request that stays in the status merging until SHOW_ROWS. The target must have helium.merges by `step`."""
+    request = open_merge(source, target, **choices).expect("ready")
+    with contextlib.closing(target.connect()) as owner:
+        with control_dies(target.api.cluster, "merge_dies_at", step, lambda: owner.execute(HIDE_ROWS)):
+            request.post("merge", wait=False)
+    return request
+
+
+def merge_with_unknown_outcome(source, target, step="after commit", **choices):
+    merge_without_verification(source, target, step, **choices).post("close").expect("closed", "can no longer tell")
+    target.sql(SHOW_ROWS)
+
+
+def merge_all(source, target):
+    open_merge(source, target).expect("ready").post("merge").expect("merged")
+
+
 @LONG
-@pytest.mark.parametrize("step, has_committed", [("before program", False), ("after commit", True)])
-def test_a_merge_with_an_unknown_outcome_is_not_repeated(api, step, has_committed):
+@pytest.mark.parametrize("step", ["before program", "after commit"])
+def test_a_merge_with_an_unknown_outcome_is_not_repeated(api, step):
     target = api.project()
     target.sql("CREATE TABLE event (n int)")
     source = target.child()
     source.sql("INSERT INTO event VALUES (1)")
-    open_merge(source, target).expect("ready").post("merge").expect("merged")
+    merge_all(source, target)
     source.sql("INSERT INTO event VALUES (2)")
-    request = open_merge(source, target).expect("ready")
-    with contextlib.closing(target.connect()) as owner:
-        with control_dies(api.cluster, "merge_dies_at", step, lambda: owner.execute("ALTER TABLE helium.merges RENAME request_id TO hidden")):
-            request.post("merge", wait=False)
-        request.post("close").expect("closed", "can no longer tell")
-        owner.execute("ALTER TABLE helium.merges RENAME hidden TO request_id")
+    merge_with_unknown_outcome(source, target, step)
     source.sql("INSERT INTO event VALUES (3)")
     for branch in (target.child(), target):
-        again = open_merge(source, branch)
-        if has_committed:
-            again.expect("failed", f"the earlier merge {request['id']} was interrupted").patch(accept=["unclear_base"])
-        again.expect("ready").post("merge").expect("merged")
-        assert rows(branch, "SELECT n FROM event ORDER BY n") == [(1,), (2,), (3,)]
-    source.sql("INSERT INTO event VALUES (4)")
-    open_merge(source, target).expect("ready").post("merge").expect("merged")
-    assert rows(target, "SELECT n FROM event ORDER BY n") == [(1,), (2,), (3,), (4,)]
+        merge_all(source, branch)
+        assert rows(branch, EVENTS) == [(1,), (2,), (3,)]
+
+
+def branches_with_two_new_columns(api):
+    """Both columns have the number 2."""
+    target = api.project()
+    target.sql("CREATE TABLE product (id int PRIMARY KEY)")
+    source = target.child()
+    target.sql("ALTER TABLE product ADD stock int")
+    source.sql("ALTER TABLE product ADD gross int")
+    return source, target
+
+
+@LONG
+@pytest.mark.parametrize("choices", [{}, {"schema_only": True}, {"migration": "ALTER TABLE product ADD gross int"}], ids=["all", "schema", "migration"])
+def test_a_merge_with_an_unknown_outcome_keeps_its_pairs_of_columns(api, choices):
+    source, target = branches_with_two_new_columns(api)
+    merge_with_unknown_outcome(source, target, **choices)
+    target.sql("ALTER TABLE product RENAME gross TO total; ALTER TABLE product ADD gross int")
+    source.sql("INSERT INTO product VALUES (1, 80)")
+    merge_all(source, target)
+    assert rows(target, "SELECT stock, total, gross FROM product") == [(None, 80, None)]
+
+
+@LONG
+def test_the_row_of_a_merge_with_an_unknown_outcome_is_also_found_in_a_source(api):
+    source, target = branches_with_two_new_columns(api)
+    merge_with_unknown_outcome(source, target, schema_only=True)
+    source.sql("INSERT INTO product VALUES (1, 80)")
+    merge_all(target, source)
+    assert rows(source, "SELECT stock, gross FROM product") == [(None, 80)]
+
+
+@LONG
+def test_a_merge_is_refused_until_the_one_with_its_base_is_verified(api):
+    source, target = branches_with_two_new_columns(api)
+    request = merge_without_verification(source, target, schema_only=True)
+    child = target.child()
+    child.sql(SHOW_ROWS)
+    source.sql("INSERT INTO product VALUES (1, 80)")
+    later = open_merge(source, child, accept=["unclear_base"]).expect("failed", f"{request['id']} is not verified yet")
+    target.sql(SHOW_ROWS)
+    request.wait().expect("merged")
+    later.post("update").expect("ready").post("merge").expect("merged")
+    assert rows(child, "SELECT stock, gross FROM product") == [(None, 80)]
+
+
+@LONG
+def test_a_merge_is_not_repeated_after_a_restore_has_hidden_it_from_the_verification(api):
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source = target.child()
+    source.sql("INSERT INTO event VALUES (1)")
+    lsn = target.sql("SELECT pg_current_wal_flush_lsn()::text")
+    request = merge_without_verification(source, target)
+    api("POST", target.path + "/restore", {"source_branch_id": target.id, "source_lsn": lsn, "preserve_under_name": "old"})
+    request.wait().expect("closed", "can no longer tell")
+    old = next(each for each in api("GET", target.project + "/branches")["branches"] if each["name"] == "old")
+    api("POST", target.path + "/restore", {"source_branch_id": old["id"], "preserve_under_name": "older"})
+    target.sql(SHOW_ROWS)
+    merge_all(source, target)
+    assert rows(target, EVENTS) == [(1,)]
 
 
 def find_child(pid, program):
@@ -186,5 +254,5 @@ def test_the_target_is_restored_during_the_merge(api):
         request.post("merge", wait=False)
         wait_until(lambda: target.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the merge to wait")
         api("POST", target.path + "/restore", {"source_branch_id": target.id, "source_lsn": lsn, "preserve_under_name": "old"})
-    request.wait().expect("ready", "nothing was changed").post("merge").expect("failed", "was reset, restored")
-    check_outcome(request.post("update"), target, "ready")
+    request.wait().expect("closed", "can no longer tell")
+    check_outcome(open_merge(source, target), target, "ready", snapshots=2)  # The closed request keeps its snapshot.

@@ -24,7 +24,7 @@ const RISKS: Record<string, string> = {
     'A migration, under Scripts, is the safer way.',
   changed_key: 'A row whose key has changed may be duplicated, or joined with an unrelated row.',
   unmerged_changes: 'The changes that a merge cannot carry will be missing in the target.',
-  unclear_base: 'The merge base of the branches is unclear, so a change may be merged twice or not at all.',
+  unclear_base: 'The branches have no single merge base, so a change may be merged twice or not at all.',
 };
 
 export function Locks({ request }: { request: MergeRequest }) {

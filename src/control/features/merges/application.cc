@@ -11,12 +11,18 @@ namespace {
 
 constexpr int kBaseAttempts = 5;  // for a merge that other merges overtake without changing its base
 
-// Returns nothing if the merge has not committed.
-Result<std::optional<MergedIdentities>> query_target(jobs::Job& job, const MergeRequest& request) {
+struct Verification {
+  std::optional<bool> has_committed{};  // It is empty if the target cannot tell.
+  MergedIdentities identities{};
+};
+
+Result<Verification> query_target(jobs::Job& job, const MergeRequest& request) {
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
   HELIUM_ASSIGN(MergeLog log, read_merge_log(job, target.connection, request.id));
-  return std::move(log.awaited);
+  if (log.awaited) return Verification{true, std::move(*log.awaited)};
+  // After a restore or a reset, the row may be on the earlier timeline, from which the branch can be restored again.
+  return target.connection.timeline == request.plan->target_timeline ? Verification{false} : Verification();
 }
 
 // Any merge into the target can change the base. This checks that none has, and returns the fields of the job that make
@@ -29,9 +35,9 @@ Result<json> check_base(jobs::Job& job, state::Cluster& cluster, const MergeRequ
   HELIUM_ASSIGN(const jobs::State source, lease_source(cluster, plan));
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
   if (now.timeline != plan.target_timeline) return fail(target_was_replaced(request));
+  HELIUM_ASSIGN(const Head head, live_head(job, now, target, log));
   HELIUM_ASSIGN(const MergeBase base,
-                choose_merge_base(job, {source, plan.in_source}, live_head(now, log.request_ids()), target.login,
-                                  request.choices));
+                choose_merge_base(job, {source, plan.in_source}, head, target.login, request.choices));
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, request.tenant));
   if (lineage_of(*tenant, base.state) == lineage_of(*tenant, plan.base))
     return json{{"expected_previous", log.last_request_id}};
@@ -77,7 +83,7 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
 
 Status verify_request(jobs::Job& job, const MergeRequest& request) {
   job.set_progress({"verify", "checking whether the interrupted merge has committed"});
-  const Result<std::optional<MergedIdentities>> logged = query_target(job, request);
+  const Result<Verification> logged = query_target(job, request);
   hit_failpoint(Failpoint::kMergeDiesAt, "after verification");
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   if (!logged) {
@@ -88,10 +94,9 @@ Status verify_request(jobs::Job& job, const MergeRequest& request) {
         (request.wants_close && control::is_public(logged.error()) && !is_retryable(logged.error()));
     if (!is_hopeless) return fail(logged.error());
   }
-  const std::optional<bool> outcome = logged ? std::optional(logged->has_value()) : std::nullopt;
+  const Verification found = logged.value_or(Verification());
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
-    return record_verification(stored, request.run, outcome, state::unix_millis(),
-                               outcome == true ? **logged : MergedIdentities());
+    return record_verification(stored, request.run, found.has_committed, state::unix_millis(), found.identities);
   }));
   return {};
 }

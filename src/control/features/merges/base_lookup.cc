@@ -37,19 +37,17 @@ Error unclear_base(std::string reason, std::string_view advice) {
               "{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.", advice)};
 }
 
-// Without the identities of a merge, a column that was renamed after it could be taken for another one.
-Status check_identities(const MergeBase& base, bool accepts_unclear_base) {
-  for (const auto& [id, outcome] : base.unverified_merges) {
-    if (outcome == MergeOutcome::kPending) {
-      return fail(kNotAllowed, fmt::format("the earlier merge {} has not ended yet", id),
-                  "Try again when that merge request is no longer merging.");
-    }
-    if (accepts_unclear_base) continue;
-    return fail(
-        kNotAllowed,
-        fmt::format("the merge is refused, because the earlier merge {} was interrupted and could not be verified", id),
-        "With --accept unclear-base, Helium pairs the tables and columns of that merge by their names. Do that "
-        "only if none of them was renamed since.");
+// Removes the forged rows of a head, which were read through `connection`. A remaining row proves that its merge has
+// committed, so this completes the record of each one whose outcome was unknown.
+Status check_rows(jobs::Job& job, state::Cluster& cluster, const std::vector<MergeRecord>& records,
+                  const jobs::Connection& connection, Head& head) {
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, job.tenant()));
+  remove_forged_rows(*tenant, records, head);
+  for (const MergeRecord& each : records) {
+    if (each.outcome != MergeOutcome::kUnknown || !head.contained.contains(each.request_id)) continue;
+    HELIUM_ASSIGN(const MergedIdentities identities, read_merge_identities(job, connection, each.request_id));
+    HELIUM_TRY(complete_merge_record(cluster, job.tenant(), each.request_id, identities));
   }
   return {};
 }
@@ -66,12 +64,19 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
   if (login.database != "postgres" && !compute.catalog().databases.contains(login.database)) return head;
   HELIUM_ASSIGN(const jobs::Connection connection, compute.connect(login));
   HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, connection));
-  compute.remove();
   for (const MergeRecord& each : records)
     if (log.xids.contains(each.request_id)) head.contained.insert(each.request_id);
-  HELIUM_TRY(cluster->refresh());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, job.tenant()));
-  remove_forged_rows(*tenant, records, head);
+  HELIUM_TRY(check_rows(job, *cluster, records, connection, head));
+  compute.remove();
+  return head;
+}
+
+Result<Head> live_head(jobs::Job& job, const jobs::State& now, const jobs::Connection& target, const MergeLog& log) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  HELIUM_ASSIGN(const std::vector<MergeRecord> records,
+                records_of_database(*cluster, job.tenant(), target.login.database));
+  Head head{{now.tenant, now.timeline, Lsn::max()}, log.request_ids()};
+  HELIUM_TRY(check_rows(job, *cluster, records, target, head));
   return head;
 }
 
@@ -112,8 +117,10 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
     const Result<jobs::State> leased = jobs::lease_state(*cluster, base.state);
     if (!leased && leased.error().code == kInvalidRequest) continue;
     HELIUM_ASSIGN(base.state, leased);
-    HELIUM_TRY(check_identities(base, accepts_unclear_base));
-    return std::move(base);
+    if (base.unverified_request_id.empty()) return std::move(base);
+    return fail(kNotAllowed, fmt::format("the earlier merge {} is not verified yet", base.unverified_request_id),
+                "Try again when that merge request is no longer merging. If it is closed, run a diff of its target "
+                "first.");
   }
   return fail(
       unclear_base("the merge base is no longer stored: its branch was deleted, or it has left the restore window",

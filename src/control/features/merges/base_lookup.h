@@ -1,9 +1,11 @@
 // Chooses the merge base of two states, for merge requests and for the diff of one branch. The functions block, and
-// `login` must name the database.
+// `login` must name the database. If a head has the row of a merge whose outcome was unknown, reading that head also
+// completes the merge's record.
 #pragma once
 
 #include "control/features/jobs/computes.h"
 #include "control/features/merges/merge_base.h"
+#include "control/features/merges/merge_program.h"
 #include "control/features/merges/merge_request.h"
 
 namespace helium::merges {
@@ -18,10 +20,8 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
 Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
                                     const Choices& choices);
 
-// Returns a merge's target with all its WAL. `now` is its last commit, which can be earlier than the fork of a child.
-// The base would then move with the target's next commit.
-inline Head live_head(const jobs::State& now, std::set<std::string> contained) {
-  return {{now.tenant, now.timeline, Lsn::max()}, std::move(contained)};
-}
+// Returns a merge's target with all its WAL. `log` was read through `target`. `now` is its last commit, which can be
+// earlier than the fork of a child. The base would then move with the target's next commit.
+Result<Head> live_head(jobs::Job& job, const jobs::State& now, const jobs::Connection& target, const MergeLog& log);
 
 }  // namespace helium::merges

@@ -48,9 +48,10 @@ class Ancestry {
     Identities identities_to_head() const {
       return next ? compose(*identities, next->identities_to_head()) : Identities();
     }
-    void add_unverified_merges(std::map<std::string, MergeOutcome>& found) const {
-      for (const Tip* each = this; each->next != nullptr; each = each->next)
-        if (each->record->outcome != MergeOutcome::kCommitted) found[each->record->request_id] = each->record->outcome;
+    // Returns the request id of a merge on the way to the state itself that lacks its identities, or an empty string.
+    std::string find_unverified_merge() const {
+      if (next == nullptr) return "";
+      return record->outcome == MergeOutcome::kCommitted ? next->find_unverified_merge() : record->request_id;
     }
   };
   struct Reach {
@@ -204,6 +205,12 @@ bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<
 
 }  // namespace
 
+void MergeRecord::set_committed(const MergedIdentities& identities) {
+  outcome = MergeOutcome::kCommitted;
+  if (has_migration) to_origin = identities.base_to_source;
+  to_target = compose(to_origin, identities.source_to_target);
+}
+
 void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head) {
   const Lineage lineage = lineage_of(tenant, head.state);
   for (const MergeRecord& each : records) {
@@ -270,11 +277,11 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     base.is_in_target = lineage_has(target_lineage, state);
     if (!base.is_in_source) {
       base.to_source = in_source.tip->identities_to_head();
-      in_source.tip->add_unverified_merges(base.unverified_merges);
+      base.unverified_request_id = in_source.tip->find_unverified_merge();
     }
     if (!base.is_in_target) {
       base.to_target = in_target.tip->identities_to_head();
-      in_target.tip->add_unverified_merges(base.unverified_merges);
+      if (base.unverified_request_id.empty()) base.unverified_request_id = in_target.tip->find_unverified_merge();
     }
   }
   for (const Candidate& each : lowest) bases.lowest.push_back(each.base);
@@ -306,11 +313,13 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
         std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))
       matters[each.request_id] = &each;
   }
-  std::map<std::tuple<std::string, std::string, std::string>, size_t> counts;
+  std::map<std::tuple<std::string, std::string, std::string>, std::pair<size_t, size_t>> counts;
   std::set<std::string> passed_on;
   Retention retention;
   for (const MergeRecord& each : records | std::views::reverse) {
-    const size_t position = counts[{each.source_branch_id, each.target_branch_id, each.database}]++;
+    // A merge that may not have committed must not displace one that has.
+    auto& [committed, unknown] = counts[{each.source_branch_id, each.target_branch_id, each.database}];
+    const size_t position = each.outcome == MergeOutcome::kCommitted ? committed++ : committed + unknown++;
     const state::TimelineConfig* timeline = tenant.find_timeline(each.target_timeline);
     const bool is_contained = !is_branch_gone(tenant, each.target_branch_id) || passed_on.contains(each.request_id) ||
                               (timeline != nullptr && !timeline->branch.is_purging);

@@ -42,9 +42,15 @@ using Identities = std::map<std::string, std::string>;
 Identities compose(const Identities& first, const Identities& second);
 Identities invert(const Identities& identities);
 
+// The objects that a merge has paired. Only the transaction in the target knows them, because it creates some of them.
+struct MergedIdentities {
+  Identities source_to_target{}, base_to_source{};  // The base is that of the diff.
+};
+HELIUM_REQUIRED_FIELDS(MergedIdentities, (identities, source_to_target), (base_identities, base_to_source))
+
 // What the control plane knows of a merge's transaction. kPending means that the merge is running or being verified,
-// and kUnknown that the verification was given up. A state's row still shows that such a merge has committed, but its
-// record lacks the identities. The names of these values are stored in control.db.
+// and kUnknown that the verification was given up. The record of such a merge lacks the identities until its row is
+// found. The names of these values are stored in control.db.
 BOOST_DEFINE_ENUM_CLASS(MergeOutcome, kCommitted, kPending, kUnknown)
 
 struct MergeRecord {
@@ -63,14 +69,18 @@ struct MergeRecord {
   Lineage origin{};
   std::set<std::string> in_origin{};  // as `contained`
   Identities to_origin{};
+  bool has_migration = false;  // The merged state is the base after a migration, and not after a part of the diff.
   // Those of this merge, and of the earlier ones of that source (diff/merge/risks/partial_effects.h).
   nlohmann::json partial_effects = nlohmann::json::array();
   MergeOutcome outcome = MergeOutcome::kCommitted;
+
+  // Sets the outcome to kCommitted, and adds the identities that the merge has reported.
+  void set_committed(const MergedIdentities& identities);
 };
 HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
                        (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
                        (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
-                       to_origin, outcome)
+                       to_origin, has_migration, outcome)
 
 struct Head {
   jobs::State state;
@@ -87,9 +97,8 @@ struct MergeBase {
   std::string request_id{};                         // The merge that has taken this state. It is empty for the fork.
   bool is_in_source = false, is_in_target = false;  // The state is an earlier one of that side's own timelines.
   Identities to_source{}, to_target{};
-  // The merges on the way to either side whose outcome is not kCommitted, by request id. If there are any, `to_source`
-  // and `to_target` may be incomplete.
-  std::map<std::string, MergeOutcome> unverified_merges{};
+  // A merge on the way to either side whose outcome is not kCommitted. If it is set, those identities are wrong.
+  std::string unverified_request_id{};
   // Those of the partial merges that this state has, and whose rest only one side has. The target's are the last, and
   // have the field "of_target".
   nlohmann::json partial_effects = nlohmann::json::array();

@@ -65,17 +65,25 @@ TEST_F(MergeGraph, AChangeThatArrivedThroughAThirdBranchIsInTheBase) {
 }
 
 TEST_F(MergeGraph, AnUnverifiedMergeIsReportedWhileTheBaseArrivesThroughIt) {
-  using Outcomes = std::map<std::string, MergeOutcome>;
   const TimelineId staging = add(main_, 100);
   merge("a", dev_, 200, staging);
-  merge("b", staging, 300, main_, {"a"}).outcome = MergeOutcome::kUnknown;
-  EXPECT_EQ(bases(dev_, {}, main_, {}).lowest[0].unverified_merges, Outcomes());
-  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_merges, (Outcomes{{"b", MergeOutcome::kUnknown}}));
-  EXPECT_EQ(bases(main_, {"b"}, dev_, {}).lowest[0].unverified_merges, (Outcomes{{"b", MergeOutcome::kUnknown}}));
-  merge("c", dev_, 400, main_).outcome = MergeOutcome::kPending;
-  EXPECT_EQ(bases(dev_, {}, main_, {"b", "c"}).lowest[0].unverified_merges, (Outcomes{{"c", MergeOutcome::kPending}}));
-  records_.back().outcome = MergeOutcome::kCommitted;
-  EXPECT_EQ(bases(dev_, {}, main_, {"b", "c"}).lowest[0].unverified_merges, Outcomes());
+  merge("b", staging, 300, main_, {"a"}).outcome = MergeOutcome::kPending;
+  EXPECT_EQ(bases(dev_, {}, main_, {}).lowest[0].unverified_request_id, "");
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_request_id, "b");
+  EXPECT_EQ(bases(main_, {"b"}, dev_, {}).lowest[0].unverified_request_id, "b");
+  records_.back().set_committed({.source_to_target = {{"staging", "main"}}});
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_request_id, "");
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"staging", "main"}}));
+}
+
+TEST_F(MergeGraph, MergesWithAnUnknownOutcomeDoNotDisplaceTheBase) {
+  const TimelineId of_base = merge("a", dev_, 200, main_).snapshot;
+  for (uint64_t i = 0; i <= kSnapshotsPerPair; ++i)
+    merge("unknown" + std::to_string(i), dev_, 300 + i, main_).outcome = MergeOutcome::kUnknown;
+  const std::set<TimelineId> retained = plan_retention(tenant_, records_).snapshots;
+  EXPECT_TRUE(retained.contains(of_base));
+  EXPECT_TRUE(retained.contains(records_.back().snapshot));
+  EXPECT_EQ(retained.size(), kSnapshotsPerPair + 1);
 }
 
 TEST_F(MergeGraph, MergesThatCrossLeaveTwoBases) {

@@ -219,4 +219,13 @@ Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connecti
   return log;
 }
 
+Result<MergedIdentities> read_merge_identities(jobs::Job& job, const jobs::Connection& connection,
+                                               const std::string& request_id) {
+  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"identities_of", request_id}};
+  HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
+  if (!result.contains("identities"))
+    return fail(kObjectNotFound, fmt::format("the row of {} in helium.merges was deleted", request_id));
+  return result.get<MergedIdentities>();
+}
+
 }  // namespace helium::merges

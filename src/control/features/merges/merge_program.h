@@ -75,5 +75,8 @@ struct MergeLog {
 };
 // With `awaited_id`, the connection must be to a primary, and this first waits until no merge is running there.
 Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const std::string& awaited_id = "");
+// Returns the identities in the row of a merge. The connection may be read-only. Errors: kObjectNotFound without a row.
+Result<MergedIdentities> read_merge_identities(jobs::Job& job, const jobs::Connection& connection,
+                                               const std::string& request_id);
 
 }  // namespace helium::merges

@@ -143,23 +143,21 @@ MergeRecord record_of(const MergeRequest& request) {
                      .database = request.database,
                      .target_timeline = plan.target_timeline,
                      .target_lsn = plan.target_lsn,
-                     .merged_at = request.merged.at,
+                     .merged_at = request.status == kMerged ? request.merged.at : request.updated_at,
                      .merged = plan.source_lineage,
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
-                     .to_target = request.identities.source_to_target};
-  if (request.status != kMerged) {
-    record.outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown;
-    record.merged_at = request.updated_at;
+                     .outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown};
+  if (request.is_partial_merge()) {
+    record.origin = std::exchange(record.merged, plan.copy.lineage);
+    record.snapshot = plan.copy.state.timeline;
+    record.in_origin = std::exchange(record.contained, plan.in_base);
+    for (const json& effect : plan.copy.partial_effects)
+      if (!effect.value("of_target", false)) record.partial_effects.push_back(effect);
+    record.has_migration = !request.choices.migration.empty();
+    if (!record.has_migration) record.to_origin = plan.copy.to_source;
   }
-  if (!request.is_partial_merge()) return record;
-  record.origin = std::exchange(record.merged, plan.copy.lineage);
-  record.snapshot = plan.copy.state.timeline;
-  record.in_origin = std::exchange(record.contained, plan.in_base);
-  for (const json& effect : plan.copy.partial_effects)
-    if (!effect.value("of_target", false)) record.partial_effects.push_back(effect);
-  record.to_origin = request.choices.migration.empty() ? plan.copy.to_source : request.identities.base_to_source;
-  record.to_target = compose(record.to_origin, request.identities.source_to_target);
+  if (request.status == kMerged) record.set_committed(request.identities);
   return record;
 }
 

@@ -84,12 +84,6 @@ struct Resolution {
 };
 HELIUM_REQUIRED_FIELDS(Resolution, version, choice, values)
 
-// The objects that a merge has paired. Only the transaction in the target knows them, because it creates some of them.
-struct MergedIdentities {
-  Identities source_to_target{}, base_to_source{};  // The base is that of the diff.
-};
-HELIUM_REQUIRED_FIELDS(MergedIdentities, (identities, source_to_target), (base_identities, base_to_source))
-
 // The risk that the control plane itself refuses unless it is accepted. helium_diff knows the others.
 inline constexpr const char* kUnclearBase = "unclear_base";
 
@@ -213,8 +207,8 @@ Status record_merge_start(MergeRequest& request, int64_t run, const state::Timel
 // An outcome other than "merged" or "blocked" changes nothing, so that the target is asked.
 Status record_merge_result(MergeRequest& request, int64_t run, json result, const std::string& job_id,
                            state::UnixMillis now);
-// Records what the target says about an interrupted merge. `has_committed` is nullopt if the target will never answer.
-// `identities` are those in its row of the merge.
+// Records what the target says about an interrupted merge. `has_committed` is nullopt if the target will never answer,
+// or has been replaced. `identities` are those in its row of the merge.
 Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed, state::UnixMillis now,
                            MergedIdentities identities = {});
 

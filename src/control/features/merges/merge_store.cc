@@ -171,6 +171,18 @@ Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluste
   return records;
 }
 
+Status complete_merge_record(state::Cluster& cluster, TenantId tenant, const std::string& request_id,
+                             const MergedIdentities& identities) {
+  return cluster.update(tenant, [&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(std::vector<MergeRecord> records, load_merge_records(cluster, tenant));
+    const auto record = std::ranges::find(records, request_id, &MergeRecord::request_id);
+    if (record == records.end() || record->outcome != MergeOutcome::kUnknown) return {};
+    record->set_committed(identities);
+    cluster.stage({kRecordKind, request_id, to_string(tenant), json_text(*record)});
+    return {};
+  });
+}
+
 Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids) {
   std::vector<state::Document> removals;
   for (const std::string& id : request_ids) removals.push_back({kRecordKind, id});

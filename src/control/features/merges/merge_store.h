@@ -42,6 +42,9 @@ inline constexpr const char *kNeedsJobLabel = "needs_job", *kOpenLabel = "open";
 std::vector<std::pair<TenantId, std::string>> requests_with_label(const state::Cluster& cluster, const char* label);
 
 Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluster, const TenantId& tenant);
+// Stores that a merge with an unknown outcome has committed. It does nothing if its record is gone or says so already.
+Status complete_merge_record(state::Cluster& cluster, TenantId tenant, const std::string& request_id,
+                             const MergedIdentities& identities);
 Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids);
 
 // The project's rules for columns: an array of objects with "table", "column" and "rule".

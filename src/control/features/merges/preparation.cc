@@ -39,8 +39,8 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   // The rows are read before the target's state is chosen, so that the state contains every merge that they name.
   HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target));
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
-  HELIUM_ASSIGN(MergeBase base,
-                choose_merge_base(job, source, live_head(now, log.request_ids()), target.login, request.choices));
+  HELIUM_ASSIGN(const Head head, live_head(job, now, target, log));
+  HELIUM_ASSIGN(MergeBase base, choose_merge_base(job, source, head, target.login, request.choices));
   plan.base = base.state;
   plan.target_lsn = now.lsn;
   plan.in_source = source.contained;
