@@ -32,6 +32,7 @@ struct Fork {
 std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& other, const Fork& fork);
 
 // Gives the address in B of objects of A that are younger than the fork, or an empty string if B never had the object.
+// A column that B has dropped has the number 0.
 using Identities = std::map<std::string, std::string>;
 
 // Returns "OID", or "OID:attnum" for a column.

@@ -62,11 +62,15 @@ Comparison SchemaMerge::compare_with_merged(const Catalog& migrated) const {
 
 Identities SchemaMerge::identities(const Catalog& migrated) const {
   const Comparison actual = compare_with_merged(migrated);
+  const auto address_in_result = [&](ObjectId id) {
+    const ObjectId result = from_source_[id] == kNone ? kNone : actual.matching.to_b[from_source_[id]];
+    return result == kNone ? "" : address_of(migrated[result]);
+  };
   Identities found;
   for (ObjectId id = 0; id < source_.b.size(); ++id) {
-    const ObjectId base = source_.matching.to_a[id], merged = from_source_[id];
-    const ObjectId result = merged == kNone ? kNone : actual.matching.to_b[merged];
-    const std::string from = address_of(source_.b[id]), to = result == kNone ? "" : address_of(migrated[result]);
+    const ObjectId base = source_.matching.to_a[id];
+    const std::string table = has_lost_values(id) ? address_in_result(source_.b[id].parent) : "";
+    const std::string from = address_of(source_.b[id]), to = table.empty() ? address_in_result(id) : table + ":0";
     if (from != to || base == kNone || !source_.matching.is_by_oid[base] || !target_.matching.is_by_oid[base])
       found[from] = to;
   }

@@ -486,6 +486,12 @@ RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId 
   return labels;
 }
 
+bool SchemaMerge::has_lost_values(ObjectId id) const {
+  const ObjectId base = source_.matching.to_a[id];
+  return source_.b[id].kind == Kind::kColumn && !source_.b[id].has("generated") && base != kNone &&
+         target_.matching.to_b[base] == kNone;
+}
+
 std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) const {
   const ObjectId id = source_.b.find_relation(source_oid);
   if (id == kNone || from_source_[id] == kNone) return std::nullopt;
@@ -494,7 +500,7 @@ std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) 
   TargetRelation relation{.schema = object.parent == kNone ? "pg_catalog" : merged[object.parent].name,
                           .name = object.name};
   for (const ObjectId column : source_parts_[id]) {
-    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone) continue;
+    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone || has_lost_values(column)) continue;
     const ObjectId base = source_.matching.to_a[column];
     relation.columns[source_.b[column].name] = {
         .name = merged[from_source_[column]].name,

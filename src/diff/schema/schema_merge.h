@@ -75,6 +75,9 @@ class SchemaMerge {
  private:
   class Builder;
   Comparison compare_with_merged(const Catalog& migrated) const;
+  // Returns true if this object of the source is a column whose values the target has dropped. A new column with the
+  // same name is another one, whose values may mean something else.
+  bool has_lost_values(ObjectId id) const;
   RenamedLabels find_renamed_labels(const Catalog& catalog, ObjectId column) const;
   void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;
 

@@ -391,6 +391,21 @@ def test_exchanged_values_leave_no_reference_with_the_wrong_row(shop):
     assert rows(shop, "TABLE seat ORDER BY id") == [(1, 1), (2, 2)]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("is_added_later", [False, True])
+def test_a_merged_column_that_the_target_has_replaced_stays_another_column(shop, is_added_later):
+    dev = shop.child()
+    dev.sql("ALTER TABLE product ADD gross int")
+    open_merge(dev, shop).expect("ready").post("merge").expect("merged")
+    shop.sql("ALTER TABLE product DROP gross" + ("" if is_added_later else ", ADD gross int"))
+    set_price(dev, 1, 11)
+    open_merge(dev, shop).expect("ready").post("merge").expect("merged")
+    shop.sql("ALTER TABLE product ADD IF NOT EXISTS gross int")
+    dev.sql("INSERT INTO product (id, gross) VALUES (4, 80)")
+    request = open_merge(dev, shop).expect("conflicts")
+    assert [each["kind"] for each in request.conflicts()["conflicts"]] == ["column_dropped_in_target"]
+
+
 def test_the_base_stays_if_the_target_had_no_commit_after_the_fork(shop):
     with shop.connect() as application:
         application.execute("BEGIN; UPDATE product SET price = 31 WHERE id = 3")

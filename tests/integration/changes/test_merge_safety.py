@@ -323,6 +323,17 @@ def test_values_that_cannot_be_written_block_the_merge(fork):
     f.merge(accept=["unmerged_changes"], resolutions=[resolve(conflict, "target")], **blocks)
 
 
+def test_values_of_a_dropped_column_are_not_written_to_a_new_one_with_its_name(fork):
+    f = fork("CREATE TABLE product (id int PRIMARY KEY, price int, code int GENERATED ALWAYS AS (id * 2) STORED)")
+    f.change("INSERT INTO product VALUES (1, 80)",
+             "ALTER TABLE product DROP price, ADD price int, DROP code, ADD code int GENERATED ALWAYS AS (id * 3) STORED")
+    f.blocked("conflicts")
+    [conflict] = f.report()
+    assert (conflict["kind"], conflict["conflicting_columns"]) == ("column_dropped_in_target", ["price"])
+    f.merge(resolutions=[resolve(conflict, "target")])
+    assert f.target.sql("TABLE product") == [(1, None, 3)]
+
+
 @pytest.mark.parametrize("statements", ["ALTER TABLE account ADD title text; UPDATE account SET title = role; ALTER TABLE account DROP role",
                                         "ALTER TABLE account ALTER role TYPE varchar USING upper(role)"], ids=["moved", "converted"])
 def test_a_table_that_cannot_be_read_does_not_hide_moved_data_from_a_merge_of_the_schema(fork, statements):
