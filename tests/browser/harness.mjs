@@ -159,9 +159,9 @@ export class Visitor {
     await field.waitFor({ state: 'detached' });
   }
 
-  /** Returns the text of the file that `action` downloads. */
+  /** Returns the text of the file that `action` downloads. A large export takes minutes on a busy machine. */
   async download(action) {
-    const [file] = await Promise.all([this.page.waitForEvent('download'), action()]);
+    const [file] = await Promise.all([this.page.waitForEvent('download', { timeout: 10 * TIMEOUT_MS }), action()]);
     return fs.readFileSync(await file.path(), 'utf8');
   }
 
