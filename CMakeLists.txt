@@ -116,7 +116,7 @@ add_components(
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy/postgrest proxy
-    diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
+    diff/file diff/merge_report diff/identities diff/base diff/schema diff/rows diff/row_read diff/merge
     diff)
 add_component_group(follower_group follower/base follower/logical follower)
 add_component_group(node_group node/limits node/daemons node/endpoints node/supervisor)

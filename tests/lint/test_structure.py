@@ -41,7 +41,7 @@ def test_services_include_only_their_own_and_common_headers():
         allowed |= {"compute", "diff"} if service == "follower" else set()  # It runs as an endpoint, and migrates schemas.
         violations += [f"{path} includes {header}" for header in re.findall(r'^#include "(.*)"', text, re.M)
                        if header.split("/")[0] not in allowed and not header.endswith(".pb.h")
-                       and not (service in ("control", "cli") and header.startswith(("diff/file/", "diff/merge_report/")))]
+                       and not (service in ("control", "cli") and header.startswith(("diff/file/", "diff/merge_report/", "diff/identities/")))]
     assert violations == []
 
 

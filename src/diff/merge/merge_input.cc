@@ -117,7 +117,7 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
                               .next_xid = job["fork"].at("next_xid").get<uint64_t>()};
   }
   if (job.value("base_is_ancestor", true)) (input.fork ? *input.fork : input.fork.emplace()).is_linear = true;
-  input.identities = job.value("identities", schema::Identities());
+  if (has_field(job, "identities")) input.identities = job["identities"].get<Identities>();
   input.is_target_base = job.value("target_is_base", false);
   input.base_request_id = optional_text(job, "base_request_id");
   input.partial_effects = job.value("partial_effects", std::vector<PartialEffect>());

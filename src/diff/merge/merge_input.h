@@ -98,7 +98,7 @@ struct MergeInput {
   std::vector<RelationLock> locks;  // The rehearsal took these, so the job takes them first.
 
   std::optional<schema::Fork> fork;            // of the base and the target
-  schema::Identities identities;               // from the base to the target
+  std::optional<Identities> identities;        // from the base to the target
   bool is_target_base = false;                 // The target is a copy of the base, so it has no changes of its own.
   std::vector<PartialEffect> partial_effects;  // if the base is a copy
 

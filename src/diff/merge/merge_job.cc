@@ -548,8 +548,7 @@ Status MergeAttempt::check_schema() {
   const bool has_scripts = outcome_.scripts != Scripts();
   HELIUM_ASSIGN(const schema::Catalog result,
                 has_scripts ? schema::read_catalog(session_) : Result<schema::Catalog>(schema_->target().b));
-  outcome_.identities = schema_->identities(result);
-  outcome_.base_identities = job_.comparison.identities();
+  outcome_.identities = schema_->identities(result, input_.is_target_base);
   if (has_scripts || schema_->needs_check()) {
     report_progress("check", "checking the schema");
     add_schema_problems(schema_->check(result, outcome_.scripts.before + "\n" + outcome_.scripts.after),

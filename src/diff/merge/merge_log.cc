@@ -51,21 +51,15 @@ Status lock_merges(Session& session, Deadline deadline) {
                     deadline);
 }
 
-nlohmann::json identities_json(const schema::Identities& identities, const schema::Identities& base_identities) {
-  return {{"identities", identities}, {"base_identities", base_identities}};
-}
-
 // read_history() must have checked the table. Its owner can have changed the row.
-Result<nlohmann::json> read_identities(Session& session, const std::string& request_id) {
+Result<MergedIdentities> read_identities(Session& session, const std::string& request_id) {
   HELIUM_ASSIGN(
       const Row row,
       session.query_one(
           "SELECT CASE WHEN octet_length(identities) <= $2 THEN identities ELSE '' END FROM helium.merges WHERE request_id = $1",
           {request_id, std::to_string(kMaxIdentitiesBytes)}));
   try {
-    const nlohmann::json stored = parse_json(row.text(0));
-    return Result<nlohmann::json>(std::in_place,
-                                  identities_json(stored.at("identities"), stored.at("base_identities")));
+    return parse_json(row.text(0)).get<MergedIdentities>();
   } catch (const nlohmann::json::exception&) {
     return fail(ErrorCode::kInvalid, fmt::format("the row of {} in helium.merges was changed", request_id),
                 "Restore the row, or close the merge request and do not merge that branch again.");
@@ -153,7 +147,7 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
 }
 
 Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome) {
-  const std::string identities = identities_json(outcome.identities, outcome.base_identities).dump();
+  const std::string identities = nlohmann::json(outcome.identities).dump();
   if (identities.size() > kMaxIdentitiesBytes) {
     return fail(ErrorCode::kInvalid, "record the merge: the branch has too many new objects and columns",
                 "Create its tables in the target instead, and copy their rows with pg_dump.");
@@ -185,7 +179,7 @@ Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   for (const LoggedMerge& row : history) {
     merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
     if (row.request_id != wanted_id || wanted_id.empty()) continue;
-    HELIUM_ASSIGN(result, read_identities(*session, wanted_id));
+    HELIUM_ASSIGN(result["identities"], read_identities(*session, wanted_id));
   }
   result["merges"] = std::move(merges);
   return Result<nlohmann::json>(std::in_place, std::move(result));

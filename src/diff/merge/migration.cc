@@ -10,6 +10,7 @@
 #include "diff/merge/user_sql.h"
 #include "diff/merge/rows/write_rows.h"
 #include "diff/schema/raw_catalog.h"
+#include "diff/schema/read_catalog.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -183,6 +184,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
 
   PartialEffectReader partial_effects(*session, input);
   HELIUM_TRY(partial_effects.read_before());
+  HELIUM_ASSIGN(const schema::Catalog base, schema::read_catalog(*session));
   const Result<MigrationEffects> effects = migrate(*session, input.migration, outcome);
   if (!effects) {
     std::optional<Problem> problem =
@@ -192,11 +194,13 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
     return to_json(outcome);
   }
   HELIUM_ASSIGN(outcome.partial_effects, partial_effects.list(*effects, outcome.tables));
+  HELIUM_ASSIGN(const schema::Catalog copy, schema::read_catalog(*session));
   HELIUM_ASSIGN(outcome.xid, record_merge(*session, request, outcome));
   HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(session->execute("COMMIT"));
   outcome.name = "merged";
   nlohmann::json result = to_json(outcome);
+  result["to_base"] = schema::list_identities_before_migration(copy, base);
   result["changes_schema"] = !effects->changed_objects.empty();
   return Result<nlohmann::json>(std::in_place, std::move(result));
 }

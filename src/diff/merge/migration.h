@@ -29,7 +29,8 @@ struct MigrationEffects {
 // Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.
 Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome);
 
-// Its result is that of a merge, with the additional field "changes_schema". It has the partial effects of the copy.
+// Its result is that of a merge, with the additional fields "changes_schema" and "to_base", which has the identities
+// from the copy to the base. It has the partial effects of the copy.
 Result<nlohmann::json> run_migrate_job(const nlohmann::json& job);
 
 }  // namespace helium::diff::merge

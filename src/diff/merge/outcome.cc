@@ -91,7 +91,6 @@ nlohmann::json to_json(const Outcome& outcome) {
   if (!outcome.unused_resolutions.empty()) json["unused_resolutions"] = outcome.unused_resolutions;
   json["locked_ms"] = outcome.locked_ms;
   json["identities"] = outcome.identities;
-  json["base_identities"] = outcome.base_identities;
   json["not_merged"] = bounded_list(outcome.not_merged, [](const NotMerged& entry) {
     return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
   });

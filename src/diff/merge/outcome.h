@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "diff/identities/identities.h"
 #include "diff/base/session.h"
 #include "diff/merge/merge_input.h"
 
@@ -62,7 +63,7 @@ struct Outcome {
   std::vector<PartialEffect> partial_effects;   // for the copy of the base, including those of the input
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
-  schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source
+  MergedIdentities identities;
 };
 
 // Adds a problem that blocks the merge unless the input accepts its kind.

@@ -1,1 +1,1 @@
-add_component(diff_rows DEPS base io diff_file diff_base diff_schema LIBS nlohmann_json::nlohmann_json fmt::fmt)
+add_component(diff_rows DEPS base io diff_file diff_base diff_schema diff_identities LIBS nlohmann_json::nlohmann_json fmt::fmt)

@@ -1,1 +1,1 @@
-add_component(diff_schema UNOPTIMIZED DEPS base pg diff_file diff_base LIBS nlohmann_json::nlohmann_json fmt::fmt)
+add_component(diff_schema UNOPTIMIZED DEPS base pg diff_file diff_base diff_identities LIBS nlohmann_json::nlohmann_json fmt::fmt)

@@ -63,6 +63,12 @@ std::string tablespace_of(std::string_view relation) {
 std::string collation_unless(std::string_view collation, std::string_view usual) {
   return fmt::format("nullif(nullif({}, {}), 0)::regcollation::text", collation, usual);
 }
+// The detail lists the address of each one (matching.h).
+std::string dropped_columns_of(std::string_view relation) {
+  return fmt::format("'dropped columns', (SELECT string_agg(attrelid || ':' || attnum, ' ') FROM pg_attribute "
+                     "WHERE attrelid = {} AND attnum > 0 AND attisdropped)",
+                     relation);
+}
 std::string enabled_state(std::string_view column) {
   return fmt::format("CASE {} WHEN 'D' THEN 'disabled' WHEN 'R' THEN 'replica' WHEN 'A' THEN 'always' END", column);
 }
@@ -96,7 +102,8 @@ void add_types(std::vector<Branch>& all) {
            "'default', pg_get_expr(typdefaultbin, 0), 'collation', {}",
            collation_unless("typcollation", "(SELECT typcollation FROM pg_type WHERE oid = x.typbasetype)")),
        .fingerprints = fmt::format("'type', {}, 'default', {}, 'collation', typcollation",
-                                   hash_of("typbasetype, typtypmod"), hash_of("typdefaultbin"))});
+                                   hash_of("typbasetype, typtypmod"), hash_of("typdefaultbin")),
+       .details = dropped_columns_of("x.typrelid")});
   all.push_back({.from = "pg_enum x",
                  .kind = "'enum value'",
                  .name = "enumlabel",
@@ -140,7 +147,8 @@ void add_relations(std::vector<Branch>& all) {
            hash_of("ev_action"), hash_of("partstrat, partattrs, partclass, partcollation, partexprs"),
            hash_of("relpartbound")),
        .details = R"('file', relfilenode, 'populated', relkind = 'm' AND relispopulated,
-                     'index identity', relreplident = 'i')"});
+                     'index identity', relreplident = 'i', )" +
+                  dropped_columns_of("x.oid")});
   all.push_back({.from = R"(relations r JOIN pg_attribute x ON attrelid = r.oid AND attnum > 0 AND NOT attisdropped
                   JOIN pg_type t ON t.oid = atttypid
                   LEFT JOIN pg_attrdef g ON attgenerated <> '' AND adrelid = r.oid AND adnum = attnum

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <map>
+#include <ranges>
 #include <set>
 #include <tuple>
 
@@ -29,13 +30,14 @@ int level_of(Kind kind) { return kind == Kind::kSchema ? 0 : !is_part(kind) ? 1 
 
 class Matcher {
  public:
-  Matcher(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities)
+  Matcher(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
+          const std::optional<Identities>& identities)
       : a_(a), b_(b), fork_(fork), identities_(identities), result_(a.size(), b.size()) {}
 
   Matching run() && {
     for (int level = 0; level <= 3; ++level) {
       if (fork_) match_by_oid(level);
-      if (!identities_.empty() && !(fork_ && fork_->is_linear)) match_by_identity(level);
+      if (identities_ && !(fork_ && fork_->is_linear)) match_by_identity(level);
       if (fork_ && level == 2) match_columns_by_number();
       match_by_key(level, [&](const Object& object, ObjectId link) {
         if (object.kind == Kind::kPublicationMember) return std::to_string(link);
@@ -77,14 +79,15 @@ class Matcher {
         candidates[{b_[id].kind, address_of(b_[id])}] = id;
     for (ObjectId id = 0; id < a_.size(); ++id) {
       const Object& object = a_[id];
-      const auto identity = identities_.find(address_of(object));
-      if (level_of(object.kind) != level || result_.to_b[id] != kNone || identity == identities_.end()) continue;
-      const auto found = candidates.find({object.kind, identity->second});
-      if (found != candidates.end() && (!is_part(object.kind) || in_b(object.parent) == b_[found->second].parent)) {
-        result_.add(id, found->second, false);
+      if (level_of(object.kind) != level || result_.to_b[id] != kNone) continue;
+      const std::string address = address_of(object), identity = identities_->find(address);
+      const ObjectId parent = in_b(object.parent);
+      const auto found = candidates.find({object.kind, identity});
+      if (found != candidates.end() && (!is_part(object.kind) || parent == b_[found->second].parent)) {
+        result_.add(id, found->second, !identities_->listed.contains(address));
         candidates.erase(found);
-      } else if (object.kind == Kind::kColumn && in_b(object.parent) != kNone &&
-                 identity->second.starts_with(address_of(b_[in_b(object.parent)]) + ":")) {
+      } else if (object.kind == Kind::kColumn && identity != Identities::kNew && parent != kNone &&
+                 identities_->find(address_of(a_[object.parent])) == address_of(b_[parent])) {
         excluded_a_.insert(id);  // B has dropped the column, so one with its name is another column.
       }
     }
@@ -150,10 +153,19 @@ class Matcher {
 
   const Catalog &a_, &b_;
   const std::optional<Fork>& fork_;
-  const Identities& identities_;
+  const std::optional<Identities>& identities_;
   Matching result_;
   std::set<ObjectId> excluded_a_, excluded_b_;  // These are not matched by name.
 };
+
+// Returns their addresses.
+std::set<std::string> find_dropped_columns(const Catalog& catalog) {
+  std::set<std::string> addresses;
+  for (const Object& object : catalog.objects)
+    for (const auto address : std::views::split(object.detail("dropped columns"), ' '))
+      addresses.emplace(std::from_range, address);
+  return addresses;
+}
 
 bool is_same_reference(const Matching& matching, ObjectId a, ObjectId b) {
   return a == kNone || b == kNone ? a == b : matching.to_b[a] == b;
@@ -193,17 +205,38 @@ std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& oth
   return writers;
 }
 
-Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities) {
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
+               const std::optional<Identities>& identities) {
   return Matcher(a, b, fork, identities).run();
 }
 
-Identities Comparison::identities() const {
-  Identities found;
-  for (ObjectId id = 0; id < a.size(); ++id) {
-    if (!matching.is_by_oid[id])
-      found[address_of(a[id])] = matching.to_b[id] == kNone ? "" : address_of(b[matching.to_b[id]]);
+Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
+                           uint32_t shared_below) {
+  Identities identities{.shared_below = shared_below};
+  for (ObjectId id = 0; id < a.size(); ++id)
+    identities.set(address_of(a[id]), to_b[id] == kNone ? Identities::kAbsent : address_of(b[to_b[id]]));
+  // The identities of an earlier merge can lead to a column that A has dropped since. B may use its number for another.
+  const std::set<std::string> dropped_in_b = find_dropped_columns(b);
+  for (const std::string& address : find_dropped_columns(a))
+    if (!dropped_in_b.contains(address)) identities.set(address, Identities::kAbsent);
+  return identities;
+}
+
+Identities list_identities_before_migration(const Catalog& after, const Catalog& before) {
+  const Comparison migration{after, before, match(after, before, Fork{.is_linear = true})};
+  Identities identities = list_identities(after, before, migration.matching.to_b, migration.shared_below());
+  for (ObjectId id = 0; id < after.size(); ++id) {
+    if (after[id].kind == Kind::kColumn && migration.matching.to_b[id] == kNone)
+      identities.set(address_of(after[id]), Identities::kNew);
   }
-  return found;
+  return identities;
+}
+
+uint32_t Comparison::shared_below() const {
+  uint32_t below = 0;
+  for (ObjectId id = 0; id < a.size(); ++id)
+    if (matching.is_by_oid[id]) below = std::max(below, a[id].oid + 1);
+  return below;
 }
 
 bool Comparison::has_same_dependencies(ObjectId id) const {

@@ -1,8 +1,8 @@
 // Decides which objects of two catalogs are the same object, and how the two versions of an object differ. It is pure.
 //
 // An object that existed at the fork has the same OID or column number in both states, so a rename is known exactly.
-// After the fork both sides hand out the same numbers to different objects. An object that a merge has copied is known
-// from that merge's Identities, and all others are matched by name.
+// After the fork both sides hand out the same numbers to different objects. If merges connect the two states, their
+// Identities tell which objects are the same. All others are matched by name.
 
 #pragma once
 
@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "diff/identities/identities.h"
 #include "diff/schema/catalog.h"
 
 namespace helium::diff::schema {
@@ -31,10 +32,6 @@ struct Fork {
 // but no column in `other`. Only the server of `other` knows whether they had committed at the fork.
 std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& other, const Fork& fork);
 
-// Gives the address in B of objects of A that are younger than the fork, or an empty string if B never had the object.
-// A column that B has dropped has the number 0.
-using Identities = std::map<std::string, std::string>;
-
 // Returns "OID", or "OID:attnum" for a column.
 std::string address_of(const Object& object);
 
@@ -45,14 +42,22 @@ struct Matching {
 
   std::vector<ObjectId> to_b;   // for each object of A, the same object in B, or kNone
   std::vector<ObjectId> to_a;   // the reverse
-  std::vector<bool> is_by_oid;  // for each object of A
+  std::vector<bool> is_by_oid;  // For each object of A, whether both states have it from the history that they share.
 };
 
 // Returns the text that identifies an object among those with the same parent.
 std::string name_key(const Object& object);
 
-// Without a fork, all objects are matched by name.
-Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities = {});
+// Without a fork and identities, all objects are matched by name. A column that the identities show to be missing in B
+// is not matched by name, because a new column with its name has other values.
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
+               const std::optional<Identities>& identities = {});
+
+// Returns the identities from A to B. `to_b` is as in Matching.
+Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
+                           uint32_t shared_below);
+// Returns the identities from the catalog after a migration to the one before it. New columns get Identities::kNew.
+Identities list_identities_before_migration(const Catalog& after, const Catalog& before);
 
 // Two catalogs and their matching. The functions take an object of A that has a match.
 struct Comparison {
@@ -69,7 +74,8 @@ struct Comparison {
   // Returns whether the dependencies of the object in A are those of the object in B.
   bool has_same_dependencies(ObjectId id) const;
 
-  Identities identities() const;  // of all objects that the fork did not match
+  // Returns an OID such that all lower ones were given out in the history that A and B share.
+  uint32_t shared_below() const;
 };
 
 // Sets the detail "rewritten" of each column of B that ALTER COLUMN ... TYPE may have converted, even to the same type.

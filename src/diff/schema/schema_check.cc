@@ -60,19 +60,24 @@ Comparison SchemaMerge::compare_with_merged(const Catalog& migrated) const {
   return actual;
 }
 
-Identities SchemaMerge::identities(const Catalog& migrated) const {
+MergedIdentities SchemaMerge::identities(const Catalog& migrated, bool is_target_base) const {
   const Comparison actual = compare_with_merged(migrated);
-  const auto address_in_result = [&](ObjectId id) {
-    const ObjectId result = from_source_[id] == kNone ? kNone : actual.matching.to_b[from_source_[id]];
-    return result == kNone ? "" : address_of(migrated[result]);
-  };
-  Identities found;
+  const auto in_result = [&](ObjectId merged) { return merged == kNone ? kNone : actual.matching.to_b[merged]; };
+  std::vector<ObjectId> to_result(source_.b.size(), kNone), to_source(migrated.size(), kNone);
   for (ObjectId id = 0; id < source_.b.size(); ++id) {
-    const ObjectId base = source_.matching.to_a[id];
-    const std::string table = has_lost_values(id) ? address_in_result(source_.b[id].parent) : "";
-    const std::string from = address_of(source_.b[id]), to = table.empty() ? address_in_result(id) : table + ":0";
-    if (from != to || base == kNone || !source_.matching.is_by_oid[base] || !target_.matching.is_by_oid[base])
-      found[from] = to;
+    if (!is_dropped_in_target(id)) to_result[id] = in_result(from_source_[id]);
+    if (to_result[id] != kNone) to_source[to_result[id]] = id;
+  }
+  const uint32_t shared_below = std::min(source_.shared_below(), target_.shared_below());
+  MergedIdentities found{
+      .source_to_target = list_identities(source_.b, migrated, to_result, shared_below),
+      .base_to_source = is_target_base ? list_identities(migrated, source_.b, to_source, shared_below)
+                                       : list_identities(source_.a, source_.b, source_.matching.to_b, shared_below)};
+  for (ObjectId id = 0; id < source_.a.size(); ++id) {
+    const ObjectId in_target = target_.matching.to_b[id];
+    if (source_.matching.to_b[id] != kNone || in_target == kNone) continue;
+    if (const ObjectId result = in_result(merged_.matching.to_b[in_target]); result != kNone)
+      found.retained[address_of(source_.a[id])] = address_of(migrated[result]);
   }
   return found;
 }

@@ -15,7 +15,8 @@
 
 namespace helium::diff::schema {
 
-Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork, const Identities& identities) {
+Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork,
+                                   const std::optional<Identities>& identities) {
   auto other = std::async(std::launch::async, [&] { return read_catalog(b); });
   Comparison comparison;
   HELIUM_ASSIGN(comparison.a, read_catalog(a));

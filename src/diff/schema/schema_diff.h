@@ -21,7 +21,8 @@
 namespace helium::diff::schema {
 
 // Reads both catalogs at the same time, and matches them.
-Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork, const Identities& identities);
+Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork,
+                                   const std::optional<Identities>& identities);
 
 // Finds the new columns that have a default and a value in every row, although they have no attmissingval. That happens
 // with a volatile default, or if the table was rewritten later. A merge gives the default to the target's own rows.

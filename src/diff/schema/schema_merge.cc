@@ -434,7 +434,7 @@ class SchemaMerge::Builder {
 };
 
 SchemaMerge::SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork, const Scope& scope,
-                         const Identities& identities)
+                         const std::optional<Identities>& identities)
     : source_(std::move(diff)), selection_(select_tables(source_, scope)) {
   target_.a = source_.a;
   target_.b = std::move(target);
@@ -486,7 +486,7 @@ RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId 
   return labels;
 }
 
-bool SchemaMerge::has_lost_values(ObjectId id) const {
+bool SchemaMerge::is_dropped_in_target(ObjectId id) const {
   const ObjectId base = source_.matching.to_a[id];
   return source_.b[id].kind == Kind::kColumn && !source_.b[id].has("generated") && base != kNone &&
          target_.matching.to_b[base] == kNone;
@@ -500,7 +500,8 @@ std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) 
   TargetRelation relation{.schema = object.parent == kNone ? "pg_catalog" : merged[object.parent].name,
                           .name = object.name};
   for (const ObjectId column : source_parts_[id]) {
-    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone || has_lost_values(column)) continue;
+    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone || is_dropped_in_target(column))
+      continue;
     const ObjectId base = source_.matching.to_a[column];
     relation.columns[source_.b[column].name] = {
         .name = merged[from_source_[column]].name,

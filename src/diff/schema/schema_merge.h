@@ -40,7 +40,7 @@ class SchemaMerge {
   // `identities` are those of the base and the target. Without them, an object that the target renamed counts as
   // dropped. Only the changes within `scope` are merged.
   SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork, const Scope& scope = {},
-              const Identities& identities = {});
+              const std::optional<Identities>& identities = {});
 
   // Lists what both sides changed in different ways. The merged schema has the target's version of it.
   const std::vector<Problem>& conflicts() const { return conflicts_; }
@@ -59,8 +59,8 @@ class SchemaMerge {
   // target that the source did not drop. `scripts` is the text of all scripts that ran.
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
 
-  // Returns the addresses that the source's objects have in `migrated`, unless both have them from their fork.
-  Identities identities(const Catalog& migrated) const;
+  // `migrated` is as in check(). `is_target_base` means that the target is a copy of the base.
+  MergedIdentities identities(const Catalog& migrated, bool is_target_base = false) const;
 
   const Selection& selection() const { return selection_; }  // in the base and in the source
   // Compares the base with the source.
@@ -75,9 +75,9 @@ class SchemaMerge {
  private:
   class Builder;
   Comparison compare_with_merged(const Catalog& migrated) const;
-  // Returns true if this object of the source is a column whose values the target has dropped. A new column with the
+  // Returns true if this object of the source is a column that the target has dropped. A new column with the
   // same name is another one, whose values may mean something else.
-  bool has_lost_values(ObjectId id) const;
+  bool is_dropped_in_target(ObjectId id) const;
   RenamedLabels find_renamed_labels(const Catalog& catalog, ObjectId column) const;
   void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;
 

@@ -54,6 +54,10 @@ def open_merge(source, target, api=None, **body):
     return Request(api or source.api, source.project, source_branch_id=source.id, target_branch_id=target.id, **body)
 
 
+def merge_all(source, target, **choices):
+    open_merge(source, target, **choices).expect("ready").post("merge").expect("merged")
+
+
 def run(branch, *arguments, check=True):
     """Runs a `helium` command in the branch's project."""
     return branch.api.cluster.run(*arguments, "--project", branch.project_id, check=check)

@@ -12,7 +12,7 @@ import signal
 import pytest
 
 from harness.cluster import BIN, pid_alive, wait_until
-from request_support import Pgbench, open_merge, rows, wait_for_clean_up
+from request_support import Pgbench, merge_all, open_merge, rows, wait_for_clean_up
 
 pytestmark = pytest.mark.own_cluster
 
@@ -124,10 +124,6 @@ def merge_without_verification(source, target, step="after commit", **choices):
 def merge_with_unknown_outcome(source, target, step="after commit", **choices):
     merge_without_verification(source, target, step, **choices).post("close").expect("closed", "can no longer tell")
     target.sql(SHOW_ROWS)
-
-
-def merge_all(source, target):
-    open_merge(source, target).expect("ready").post("merge").expect("merged")
 
 
 @LONG

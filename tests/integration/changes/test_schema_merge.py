@@ -105,7 +105,7 @@ def check_repeated_merges(states, seed):
     try:
         history += "-- The first merge was here.\n" + run_history(both.b, seed + 0.5, 20, 0)
         result = both.merge(both.diff(base, both.b), base=base, base_is_ancestor=False, fork=both.fork,
-                            identities=result["identities"])
+                            identities=result["identities"]["source_to_target"])
     finally:
         base.drop()
     if not any("a value that was renamed" in problem["message"] for problem in result["problems"]):

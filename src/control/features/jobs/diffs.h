@@ -35,8 +35,7 @@ struct DiffRequest {
   bool is_full = false, is_schema_only = false;
   bool is_from_merge_base = false;  // Only shown to the user.
   DiffPurpose purpose = DiffPurpose::kView;
-  json identities =
-      json::object();  // The objects that earlier merges have paired (control/features/merges/merge_base.h).
+  json identities{};   // From `from` to `to` (diff/identities/identities.h), or null if no merge connects them.
   int64_t key_id = 0;  // JobRecord::key_id
   // If this is set, the job calls it first. It may replace `from` and `identities`.
   std::function<Status(Job&, DiffRequest&)> find_from{};

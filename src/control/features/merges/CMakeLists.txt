@@ -1,1 +1,1 @@
-add_component(merges UNOPTIMIZED PRECOMPILED control DEPS jobs)
+add_component(merges UNOPTIMIZED PRECOMPILED control DEPS jobs diff_identities)

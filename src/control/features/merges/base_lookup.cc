@@ -39,8 +39,9 @@ Error unclear_base(std::string reason, std::string_view advice) {
 
 // Removes the forged rows of a head, which were read through `connection`. A remaining row proves that its merge has
 // committed, so this completes the record of each one whose outcome was unknown.
-Status check_rows(jobs::Job& job, state::Cluster& cluster, const std::vector<MergeRecord>& records,
-                  const jobs::Connection& connection, Head& head) {
+Status verify_rows_and_complete_records(jobs::Job& job, state::Cluster& cluster,
+                                        const std::vector<MergeRecord>& records, const jobs::Connection& connection,
+                                        Head& head) {
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, job.tenant()));
   remove_forged_rows(*tenant, records, head);
@@ -66,7 +67,7 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
   HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, connection));
   for (const MergeRecord& each : records)
     if (log.xids.contains(each.request_id)) head.contained.insert(each.request_id);
-  HELIUM_TRY(check_rows(job, *cluster, records, connection, head));
+  HELIUM_TRY(verify_rows_and_complete_records(job, *cluster, records, connection, head));
   compute.remove();
   return head;
 }
@@ -76,7 +77,7 @@ Result<Head> live_head(jobs::Job& job, const jobs::State& now, const jobs::Conne
   HELIUM_ASSIGN(const std::vector<MergeRecord> records,
                 records_of_database(*cluster, job.tenant(), target.login.database));
   Head head{{now.tenant, now.timeline, Lsn::max()}, log.request_ids()};
-  HELIUM_TRY(check_rows(job, *cluster, records, target, head));
+  HELIUM_TRY(verify_rows_and_complete_records(job, *cluster, records, target, head));
   return head;
 }
 

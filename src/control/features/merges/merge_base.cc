@@ -209,6 +209,7 @@ void MergeRecord::set_committed(const MergedIdentities& identities) {
   outcome = MergeOutcome::kCommitted;
   if (has_migration) to_origin = identities.base_to_source;
   to_target = compose(to_origin, identities.source_to_target);
+  for (const auto& [from, to] : identities.retained) to_target.set(from, to);
 }
 
 void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head) {
@@ -333,20 +334,6 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
       retention.snapshots.insert(each.snapshot);
   }
   return retention;
-}
-
-Identities compose(const Identities& first, const Identities& second) {
-  Identities both = second;
-  for (const auto& [from, between] : first) both.erase(between);
-  for (const auto& [from, between] : first) both[from] = second.contains(between) ? second.at(between) : between;
-  return both;
-}
-
-Identities invert(const Identities& identities) {
-  Identities inverse;
-  for (const auto& [from, to] : identities)
-    if (!to.empty()) inverse[to] = from;
-  return inverse;
 }
 
 }  // namespace helium::merges

@@ -15,10 +15,10 @@
 #include <set>
 #include <string>
 #include <vector>
-#include <map>
 
 #include "common/base/text/fields.h"
 #include "control/features/jobs/states.h"
+#include "diff/identities/identities.h"
 
 namespace helium::merges {
 
@@ -31,22 +31,8 @@ inline constexpr size_t kSnapshotsPerPair = 3, kRecordsPerPair = 100;
 using Lineage = std::vector<jobs::State>;
 Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state);
 
-// Maps the address of an object in one state to its address in another, or to an empty string if it is not there. An
-// object that is not listed has the same address in both. helium_diff defines the addresses (diff/schema/matching.h).
-//
-// After a fork, each branch gives its new tables and columns its own OIDs, also when a merge creates them. Each merge
-// therefore reports which objects it has paired, so that a later merge still recognizes one that was renamed.
-using Identities = std::map<std::string, std::string>;
-
-// `second` must start at the state at which `first` ends.
-Identities compose(const Identities& first, const Identities& second);
-Identities invert(const Identities& identities);
-
-// The objects that a merge has paired. Only the transaction in the target knows them, because it creates some of them.
-struct MergedIdentities {
-  Identities source_to_target{}, base_to_source{};  // The base is that of the diff.
-};
-HELIUM_REQUIRED_FIELDS(MergedIdentities, (identities, source_to_target), (base_identities, base_to_source))
+using diff::Identities;
+using diff::MergedIdentities;
 
 // What the control plane knows of a merge's transaction. kPending means that the merge is running or being verified,
 // and kUnknown that the verification was given up. The record of such a merge lacks the identities until its row is

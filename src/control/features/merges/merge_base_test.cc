@@ -58,10 +58,10 @@ TEST_F(MergeGraph, TheLatestMergeInEitherDirectionIsTheBase) {
 
 TEST_F(MergeGraph, AChangeThatArrivedThroughAThirdBranchIsInTheBase) {
   const TimelineId staging = add(main_, 100);
-  merge("a", dev_, 200, staging).to_target = {{"dev", "staging"}};
-  merge("b", staging, 300, main_, {"a"}).to_target = {{"staging", "main"}};
+  merge("a", dev_, 200, staging).to_target = {.shared_below = 10, .listed = {{"11", "12"}}};
+  merge("b", staging, 300, main_, {"a"}).to_target = {.shared_below = 10, .listed = {{"12", "13"}}};
   EXPECT_EQ(base(dev_, {}, main_, {"b"}), "a@200");
-  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"dev", "main"}}));
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{10, {{"11", "13"}}}));
 }
 
 TEST_F(MergeGraph, AnUnverifiedMergeIsReportedWhileTheBaseArrivesThroughIt) {

@@ -40,6 +40,11 @@ json common_input(const char* job, const MergeRequest& request, const jobs::Conn
           {"migration", request.choices.migration}};
 }
 
+// Returns the identities from the start of the diff, which is the copy of the base if there is a migration.
+json identities_input(const MergeRequest& request, const Plan& plan, const Identities& from_base) {
+  return request.kind == RequestKind::kMerge ? json(compose(plan.copy.to_base, from_base)) : json();
+}
+
 }  // namespace
 
 Result<state::TenantConfig*> find_project(state::Cluster& cluster, const TenantId& id) {
@@ -90,7 +95,7 @@ Status provide_diff(jobs::Job& job, const MergeRequest& request, Plan& plan) {
       .is_schema_only = has_migration && !request.merges_rows(),
       .is_from_merge_base = request.kind == RequestKind::kMerge,
       .purpose = request.kind == RequestKind::kMerge ? jobs::DiffPurpose::kMerge : jobs::DiffPurpose::kUndo,
-      .identities = plan.to_source,
+      .identities = identities_input(request, plan, plan.to_source),
       .key_id = request.creator_key_id};
   {
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
@@ -122,7 +127,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
                 {"base_is_ancestor", plan.is_base_in_target && choices.migration.empty()},
                 {"fork", plan.fork},
                 {"base_request_id", plan.base_request_id},
-                {"identities", plan.to_target},
+                {"identities", identities_input(request, plan, plan.to_target)},
                 {"migration_changes_schema", plan.copy.has_other_schema},
                 {"partial_effects", choices.migration.empty() ? plan.partial_effects : plan.copy.partial_effects},
                 {"rules", plan.rules},
@@ -215,7 +220,7 @@ Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connecti
   MergeLog log;
   for (const json& row : result.at("merges"))
     log.xids[row.at("request_id").get_to(log.last_request_id)] = row.at("xid").get<uint64_t>();
-  if (result.contains("identities")) log.awaited = result.get<MergedIdentities>();
+  if (result.contains("identities")) log.awaited = result["identities"].get<MergedIdentities>();
   return log;
 }
 
@@ -225,7 +230,7 @@ Result<MergedIdentities> read_merge_identities(jobs::Job& job, const jobs::Conne
   HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
   if (!result.contains("identities"))
     return fail(kObjectNotFound, fmt::format("the row of {} in helium.merges was deleted", request_id));
-  return result.get<MergedIdentities>();
+  return result["identities"].get<MergedIdentities>();
 }
 
 }  // namespace helium::merges

@@ -78,10 +78,8 @@ void adapt_migration_hints(const MergeRequest& request, json& result) {
 
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
   adapt_migration_hints(request, result);
-  if (result.value("outcome", "") == "merged")
-    request.identities = {result.value("identities", Identities()), result.value("base_identities", Identities())};
-  for (const char* field :
-       {"scripts", "diff_digest", "effects_digest", "identities", "base_identities", "unused_resolutions"})
+  if (result.value("outcome", "") == "merged") request.identities = result.value("identities", MergedIdentities());
+  for (const char* field : {"scripts", "diff_digest", "effects_digest", "identities", "unused_resolutions"})
     result.erase(field);
   request.result = std::move(result);
   request.report_job_id = job_id;

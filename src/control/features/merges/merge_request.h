@@ -36,10 +36,11 @@ struct BaseCopy {
   jobs::State state{};  // It is the start of a hidden snapshot. Its timeline is unset if there is no copy.
   Lineage lineage{};
   Identities to_source{};                // It is unset for a migration, whose merge reports it.
+  Identities to_base{};                  // It is set only for a migration.
   json partial_effects = json::array();  // as in MergeRecord, including those of the base
   bool has_other_schema = false;         // The migration has changed the schema.
 };
-HELIUM_REQUIRED_FIELDS(BaseCopy, state, lineage, to_source, partial_effects, has_other_schema)
+HELIUM_REQUIRED_FIELDS(BaseCopy, state, lineage, to_source, to_base, partial_effects, has_other_schema)
 
 // The states that a request merges.
 struct Plan {

@@ -47,7 +47,7 @@ Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   if (Plan* plan = request.plan && !request.is_open() ? &*request.plan : nullptr) {
     plan->in_source = plan->in_base = {};
     plan->partial_effects = plan->copy.partial_effects = json::array();
-    plan->to_source = plan->to_target = plan->copy.to_source = {};
+    plan->to_source = plan->to_target = plan->copy.to_source = plan->copy.to_base = {};
   }
   // A client could otherwise fill the state by opening and closing large requests. Nothing of a closed one has run.
   if (request.status == RequestStatus::kClosed && encode_request(request).size() > kClosedRequestBytesMax)

@@ -136,8 +136,12 @@ Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeR
   BaseCopy& changed = request.plan->copy;
   HELIUM_ASSIGN(changed.state, create_snapshot_of_copy(job, request, copy.endpoint));
   HELIUM_ASSIGN(changed.lineage, read_lineage(cluster, changed.state));
-  changed.to_source = invert(result.value("identities", Identities()));
-  if (!request.choices.migration.empty()) changed.partial_effects = result.value("partial_effects", json::array());
+  if (request.choices.migration.empty()) {
+    changed.to_source = result.at("identities").get<MergedIdentities>().base_to_source;
+  } else {
+    changed.to_base = result.at("to_base").get<Identities>();
+    changed.partial_effects = result.value("partial_effects", json::array());
+  }
   changed.has_other_schema = result.value("changes_schema", false);
   hit_failpoint(Failpoint::kMergeDiesAt, "after copy of base");
   return json();
