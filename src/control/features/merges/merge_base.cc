@@ -69,9 +69,14 @@ class Ancestry {
             add_merged(found->second, found->second.to_target, tips_[done]);
       }
       // A source without changes of its own is an ancestor of the merged state, so it cannot descend from it too.
-      for (const auto& [id, record] : records)
-        if (!record.origin.empty() && has(record.origin[0]) && !lineage_has(record.merged, record.origin[0]))
-          add_merged(record, record.to_origin, *reach_.at(record.origin[0].timeline).tip);
+      // The first way to a state is kept, so the merges that have all their identities come first.
+      for (const bool is_committed : {true, false}) {
+        for (const auto& [id, record] : records) {
+          if (record.origin.empty() || is_committed != (record.outcome == MergeOutcome::kCommitted)) continue;
+          if (has(record.origin[0]) && !lineage_has(record.merged, record.origin[0]))
+            add_merged(record, record.to_origin, *reach_.at(record.origin[0].timeline).tip);
+        }
+      }
     }
   }
   Ancestry(const Ancestry&) = delete;

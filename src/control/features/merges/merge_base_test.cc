@@ -71,9 +71,18 @@ TEST_F(MergeGraph, AnUnverifiedMergeIsReportedWhileTheBaseArrivesThroughIt) {
   EXPECT_EQ(bases(dev_, {}, main_, {}).lowest[0].unverified_request_id, "");
   EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_request_id, "b");
   EXPECT_EQ(bases(main_, {"b"}, dev_, {}).lowest[0].unverified_request_id, "b");
-  records_.back().set_committed({.source_to_target = {{"staging", "main"}}});
+  records_.back().set_committed({.source_to_target = {10, {{"12", "13"}}}});
   EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_request_id, "");
-  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"staging", "main"}}));
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{10, {{"12", "13"}}}));
+}
+
+TEST_F(MergeGraph, APartialMergeThatMayNotHaveCommittedDoesNotMakeItsBaseUnverified) {
+  merge_part("b", dev_, 200, main_);
+  MergeRecord& unknown = merge("a", add(records_.back().snapshot, 110), 115, main_);
+  unknown.origin = lineage_of(tenant_, at(dev_, 300));
+  unknown.outcome = MergeOutcome::kUnknown;
+  EXPECT_EQ(base(dev_, {}, main_, {"b"}), "b@110");
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].unverified_request_id, "");
 }
 
 TEST_F(MergeGraph, MergesWithAnUnknownOutcomeDoNotDisplaceTheBase) {
