@@ -11,7 +11,7 @@ namespace {
 bool is_shared(const Identities& identities, const std::string& address) {
   uint32_t oid = UINT32_MAX;
   std::from_chars(address.data(), address.data() + address.size(), oid);
-  return oid < identities.shared_below;
+  return oid < identities.shared_below && !identities.listed.contains(std::to_string(oid));
 }
 
 }  // namespace
@@ -29,8 +29,9 @@ void Identities::set(const std::string& from, const std::string& to) {
 
 Identities compose(const Identities& first, const Identities& second) {
   Identities both{.shared_below = std::min(first.shared_below, second.shared_below)};
-  for (const Identities* each : {&first, &second})
-    for (const auto& [from, to] : each->listed) both.set(from, second.find(first.find(from)));
+  for (const auto& [from, between] : first.listed) both.listed[from] = second.find(between);
+  for (const auto& [from, to] : second.listed)
+    if (is_shared(first, from)) both.listed.emplace(from, to);
   return both;
 }
 

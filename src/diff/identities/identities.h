@@ -10,20 +10,21 @@
 namespace helium::diff {
 
 // A function from each address that state A has used to the address of the same object in state B. An address is "OID",
-// or "OID:attnum" for a column. The default value maps each address to itself, which is right if B descends from A.
+// or "OID:attnum" for a column, and the database has one too. The default value maps each address to itself, which is
+// right if B descends from A.
 struct Identities {
   // Results that are not addresses.
   static constexpr const char* kAbsent = "";  // B does not have the object.
   static constexpr const char* kNew = "new";  // A migration has just created it, so only its name can identify it.
 
   // The OIDs below this were given out before A and B parted. An address that is not listed stays the same if it has
-  // such an OID, and is kAbsent otherwise.
+  // such an OID and is not a column of a listed relation. Otherwise it is kAbsent.
   uint32_t shared_below = UINT32_MAX;
   std::map<std::string, std::string> listed{};
 
   // Returns kAbsent and kNew unchanged.
   std::string find(const std::string& address) const;
-  // Lists the pair, unless find() gives that result anyway.
+  // Lists the pair, unless find() gives that result anyway. Set a relation before its columns.
   void set(const std::string& from, const std::string& to);
 
   bool operator==(const Identities&) const = default;

@@ -10,7 +10,8 @@ namespace helium::diff {
 namespace {
 
 TEST(Identities, AnAddressThatIsNotListedStaysOnlyIfItsOidIsShared) {
-  const Identities identities{.shared_below = 20, .listed = {{"10:3", "10:4"}, {"21", "25"}}};
+  const Identities identities{.shared_below = 20, .listed = {{"10:3", "10:4"}, {"11", "26"}, {"21", "25"}}};
+  EXPECT_EQ(identities.find("11:2"), Identities::kAbsent);
   EXPECT_EQ(identities.find("10:2"), "10:2");
   EXPECT_EQ(identities.find("10:3"), "10:4");
   EXPECT_EQ(identities.find("20"), Identities::kAbsent);
@@ -20,7 +21,8 @@ TEST(Identities, AnAddressThatIsNotListedStaysOnlyIfItsOidIsShared) {
 TEST(Identities, AnObjectOfTheMiddleStateAloneIsNotComposed) {
   const Identities first{.shared_below = 20, .listed = {{"10:3", Identities::kNew}, {"21", "22"}}};
   const Identities second{.shared_below = 15, .listed = {{"10:3", "10:4"}, {"17", "30"}, {"23", "31"}}};
-  EXPECT_EQ(compose(first, second), (Identities{15, {{"10:3", Identities::kNew}, {"17", "30"}}}));
+  EXPECT_EQ(compose(first, second),
+            (Identities{15, {{"10:3", Identities::kNew}, {"17", "30"}, {"21", Identities::kAbsent}}}));
 }
 
 // Rows of helium.merges have this text.

@@ -318,6 +318,11 @@ Status MergeAttempt::plan_schema() {
     if (job_.base.is_missed()) return request_base();
   }
   schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
+  if (input_.identities && is_copy_of_other_database(schema_->target(), *input_.identities)) {
+    add_schema_problems(
+        {{"database", "The target's database was replaced by a copy of a template since the merge base."}},
+        "unsupported", "Make the changes on a new branch of the target, and merge that.");
+  }
   HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, find_signs_of_source(input_, summary_, *schema_)));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});

@@ -84,18 +84,15 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const StateFacts facts_b, read_state_facts(*b));
   // The two databases may only share their name, for example if one state has dropped it and created it again.
   // Tests use copies that CREATE DATABASE has made, whose objects do have the same OIDs.
-  std::optional<Identities> identities;
-  if (facts_a.database != facts_b.database && !failpoint_is_set(Failpoint::kDatabasesAreCopies)) {
-    changes = {};
-  } else if (!job.value("identities", nlohmann::json()).is_null()) {
-    identities = job["identities"].get<Identities>();
-  }
+  if (facts_a.database != facts_b.database && !failpoint_is_set(Failpoint::kDatabasesAreCopies)) changes = {};
   if (job.value("full", false)) changes.all_blocks = true;
   std::optional<schema::Fork> fork;
   if (changes.fork) {
     fork = {
         .next_oid = changes.fork->next_oid, .next_xid = changes.fork->next_xid, .is_linear = changes.fork->is_linear};
   }
+  std::optional<Identities> identities;
+  if (!job.value("identities", nlohmann::json()).is_null()) identities = job["identities"].get<Identities>();
   HELIUM_ASSIGN(schema::Comparison schemas, schema::compare_schemas(*a, *b, fork, identities));
   const bool reads_rows = !job.value("schema_only", false);
   if (reads_rows) HELIUM_TRY(schema::find_filled_columns(*b, schemas));

@@ -246,7 +246,8 @@ nlohmann::json to_json(const Catalog& catalog) {
   return {{"major_version", catalog.major_version},
           {"objects", std::move(objects)},
           {"skipped", std::move(skipped)},
-          {"merges", catalog.merges}};
+          {"merges", catalog.merges},
+          {"database", catalog.database}};
 }
 
 Result<Catalog> parse_catalog(const nlohmann::json& json) {
@@ -268,6 +269,7 @@ Result<Catalog> parse_catalog(const nlohmann::json& json) {
                                  .link = static_cast<ObjectId>(fields.at(9).get<int64_t>())});
     }
     catalog.merges = json.value("merges", catalog.merges);
+    catalog.database = json.value("database", catalog.database);
     for (const auto& fields : json.at("skipped"))
       catalog.skipped.push_back(
           {fields.at(0).get<std::string>(), fields.at(1).get<std::string>(), fields.at(2).get<std::string>()});

@@ -94,6 +94,7 @@ struct Catalog {
   std::vector<Object> objects;
   std::vector<SkippedObjects> skipped;
   std::map<std::string, uint32_t> merges{};  // The transactions of the newest rows of helium.merges, by request id.
+  uint32_t database = 0;                     // Its OID, or 0 if that is not known.
 
   const Object& operator[](ObjectId id) const { return objects[id]; }
   size_t size() const { return objects.size(); }

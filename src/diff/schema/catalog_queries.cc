@@ -511,7 +511,8 @@ SELECT EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
           UNION ALL SELECT xmin, pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid = objid
           UNION ALL SELECT xmin, pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = objid AND NOT tgisinternal
           UNION ALL SELECT xmin, concat(polname, polroles, polqual, polwithcheck) FROM pg_policy WHERE polrelid = objid
-        ) c(writer, change) WHERE objid >= 16384 AND deptype = 'e' AND writer <> e.xmin))";
+        ) c(writer, change) WHERE objid >= 16384 AND deptype = 'e' AND writer <> e.xmin),
+       (SELECT oid FROM pg_database WHERE datname = current_database()))";
 }
 
 }  // namespace helium::diff::schema

@@ -19,7 +19,8 @@ extern const char kDependenciesQuery[];
 
 // Returns one row that tells whether there are subscriptions, user mappings, security labels, and a readable table
 // helium.reserved_ids. It also has two hashes, which can be NULL: one of the database's own settings and privileges,
-// and one of what was changed in the members of extensions after their installation.
+// and one of what was changed in the members of extensions after their installation. The last column is the database's
+// OID.
 std::string presence_query();
 
 }  // namespace helium::diff::schema

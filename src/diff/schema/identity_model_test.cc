@@ -13,7 +13,7 @@
 namespace helium::diff::schema::testing {
 namespace {
 
-enum class PlantedBug { kNothing, kKeepsNewOids, kForgetsDroppedColumns, kMatchesByName };
+enum class PlantedBug { kNothing, kKeepsNewOids, kForgetsDroppedColumns, kForgetsDroppedTables, kMatchesByName };
 
 // The serial number of the statement that created an object. One that two branches have created has both numbers.
 using Origins = std::set<int>;
@@ -65,12 +65,11 @@ struct ModelBranch {
 
 class IdentityHistory {
  public:
-  IdentityHistory(unsigned seed, PlantedBug bug) : random_(seed), bug_(bug) {
+  IdentityHistory(unsigned seed, PlantedBug bug) : random_(seed), bug_(bug), recreates_tables_(seed % 2 == 1) {
     fork_ = {.tables = {}, .next_oid = 16400, .xid = 900};
     for (int i = 0; i < 2; ++i) create_table(fork_);
     fork_.next_oid = kFork.next_oid;
     fork_.xid = 2000;
-    last_origin_at_fork_ = last_origin_;
   }
 
   // Returns the first object with a wrong match, or an empty string.
@@ -93,9 +92,10 @@ class IdentityHistory {
     const Matching matching =
         match(a, b, kFork, bug_ == PlantedBug::kMatchesByName ? std::nullopt : std::optional(composed));
     for (ObjectId id = 0; id < a.size(); ++id) {
-      const auto same = std::ranges::find_if(in_last, [&](auto& each) { return each.contains(*in_first[id].begin()); });
-      if (matching.to_b[id] != (same == in_last.end() ? kNone : ObjectId(same - in_last.begin())))
-        return a.describe(id);
+      const ObjectId found = matching.to_b[id];
+      if (recreates_tables_ && (found == kNone || b[found].name == a[id].name)) continue;
+      const auto is_same = [&](const Origins& origins) { return origins.contains(*in_first[id].begin()); };
+      if (found == kNone ? std::ranges::any_of(in_last, is_same) : !is_same(in_last[found])) return a.describe(id);
     }
     return "";
   }
@@ -111,7 +111,7 @@ class IdentityHistory {
       table.columns.emplace_back(++table.last_number, branch.xid, name, Origins{++last_origin_});
   }
 
-  // Tables never reuse a name, because they are matched by it if nothing else identifies them. Columns often do.
+  // Columns often reuse a name. Tables do so only with recreates_tables_, and may then be matched by name.
   ModelBranch changed(ModelBranch branch) {
     for (size_t steps = pick(4); steps > 0; --steps) {
       if (branch.tables.empty() || pick(6) == 0) {
@@ -122,7 +122,12 @@ class IdentityHistory {
       const std::string name(1, static_cast<char>('a' + pick(4)));
       const auto column = std::ranges::find(table->columns, name, &ModelColumn::name);
       const size_t kind = pick(12);
-      if (kind == 0) {
+      if (recreates_tables_ && pick(4) == 0) {
+        table->oid = branch.next_oid++;
+        table->origins = {++last_origin_};
+        table->last_number = 0;
+        for (ModelColumn& each : table->columns) each = {++table->last_number, branch.xid, each.name, {++last_origin_}};
+      } else if (kind == 0) {
         branch.tables.erase(table);
       } else if (kind == 1) {
         table->name = "t" + std::to_string(++last_origin_);
@@ -152,8 +157,10 @@ class IdentityHistory {
     for (ObjectId id = 0; id < merged.size(); ++id)
       if (matching.to_a[id] != kNone) origins[id] = in_target[matching.to_a[id]];
     for (ObjectId id = 0; id < in_source.size(); ++id) {
-      if (schema.merged_object(id) != kNone && *in_source[id].begin() > last_origin_at_fork_)
-        origins[schema.merged_object(id)].insert_range(in_source[id]);
+      const ObjectId result = schema.merged_object(id), base = diff.matching.to_a[id];
+      // A column of the fork is not the one that has replaced it in the target.
+      if (result != kNone && (base == kNone || schema.target().matching.to_b[base] != kNone))
+        origins[result].insert_range(in_source[id]);
     }
     const CatalogIndex index(merged);
     std::vector<ModelTable> tables;
@@ -173,13 +180,16 @@ class IdentityHistory {
     target.tables = std::move(tables);
     Identities identities = schema.identities(target.catalog(unused, bug_)).source_to_target;
     if (bug_ == PlantedBug::kKeepsNewOids) identities.shared_below = UINT32_MAX;
+    if (bug_ == PlantedBug::kForgetsDroppedTables)
+      std::erase_if(identities.listed, [](auto& pair) { return !pair.first.contains(':') && pair.second.empty(); });
     return identities;
   }
 
   std::mt19937 random_;
   PlantedBug bug_;
+  bool recreates_tables_;
   ModelBranch fork_;
-  int last_origin_ = 0, last_origin_at_fork_ = 0;
+  int last_origin_ = 0;
 };
 
 // Returns the first failure, or an empty string.
@@ -197,9 +207,9 @@ TEST(IdentityModel, AChainOfMergesPairsExactlyTheSameObjects) {
 TEST(IdentityModel, LongSearch) { EXPECT_EQ(search_histories(PlantedBug::kNothing, 30'000), ""); }
 
 TEST(IdentityModel, EachPlantedBugIsFound) {
-  for (const PlantedBug bug :
-       {PlantedBug::kKeepsNewOids, PlantedBug::kForgetsDroppedColumns, PlantedBug::kMatchesByName})
-    EXPECT_NE(search_histories(bug, 1000), "") << static_cast<int>(bug);
+  for (const PlantedBug bug : {PlantedBug::kKeepsNewOids, PlantedBug::kForgetsDroppedColumns,
+                               PlantedBug::kForgetsDroppedTables, PlantedBug::kMatchesByName})
+    EXPECT_NE(search_histories(bug, 3000), "") << static_cast<int>(bug);
 }
 
 }  // namespace

@@ -205,30 +205,46 @@ std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& oth
   return writers;
 }
 
+bool is_same_database(const Catalog& a, const Catalog& b, const Identities& identities) {
+  return a.database == 0 || identities.find(std::to_string(a.database)) == std::to_string(b.database);
+}
+
 Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
                const std::optional<Identities>& identities) {
-  return Matcher(a, b, fork, identities).run();
+  return Matcher(a, b, fork, identities && is_same_database(a, b, *identities) ? identities : std::nullopt).run();
 }
 
 Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
                            uint32_t shared_below) {
   Identities identities{.shared_below = shared_below};
-  for (ObjectId id = 0; id < a.size(); ++id)
-    identities.set(address_of(a[id]), to_b[id] == kNone ? Identities::kAbsent : address_of(b[to_b[id]]));
-  // The identities of an earlier merge can lead to a column that A has dropped since. B may use its number for another.
+  for (const bool sets_columns : {false, true}) {
+    for (ObjectId id = 0; id < a.size(); ++id) {
+      if (sets_columns == (a[id].kind == Kind::kColumn))
+        identities.set(address_of(a[id]), to_b[id] == kNone ? Identities::kAbsent : address_of(b[to_b[id]]));
+    }
+  }
+  // The identities of an earlier merge can lead to a relation or a column that A has dropped since. B may use the
+  // numbers of such columns for others.
+  std::set<uint32_t> oids_in_a;
+  for (const Object& object : a.objects) oids_in_a.insert(object.oid);
+  for (const Object& object : b.objects)
+    if (!oids_in_a.contains(object.oid)) identities.set(std::to_string(object.oid), Identities::kAbsent);
   const std::set<std::string> dropped_in_b = find_dropped_columns(b);
   for (const std::string& address : find_dropped_columns(a))
     if (!dropped_in_b.contains(address)) identities.set(address, Identities::kAbsent);
+  if (a.database != 0) identities.set(std::to_string(a.database), std::to_string(b.database));
   return identities;
 }
 
 Identities list_identities_before_migration(const Catalog& after, const Catalog& before) {
-  const Comparison migration{after, before, match(after, before, Fork{.is_linear = true})};
-  Identities identities = list_identities(after, before, migration.matching.to_b, migration.shared_below());
-  for (ObjectId id = 0; id < after.size(); ++id) {
-    if (after[id].kind == Kind::kColumn && migration.matching.to_b[id] == kNone)
+  Comparison migration{after, before, match(after, before, Fork{.is_linear = true})};
+  std::vector<ObjectId>& to_before = migration.matching.to_b;
+  for (ObjectId id = 0; id < after.size(); ++id)
+    if (!migration.matching.is_by_oid[id]) to_before[id] = kNone;
+  Identities identities = list_identities(after, before, to_before, migration.shared_below());
+  for (ObjectId id = 0; id < after.size(); ++id)
+    if (after[id].kind == Kind::kColumn && to_before[id] == kNone)
       identities.set(address_of(after[id]), Identities::kNew);
-  }
   return identities;
 }
 
@@ -340,6 +356,13 @@ bool has_left_its_tree(const Comparison& comparison, ObjectId id) {
   if (a[id].kind != Kind::kTable || a[id].link == kNone) return false;
   const ObjectId table = matching.to_b[id], root = matching.to_b[a.root_of(id)];
   return root != kNone && (table == kNone || b.root_of(table) != b.root_of(root));
+}
+
+bool is_copy_of_other_database(const Comparison& comparison, const Identities& identities) {
+  if (is_same_database(comparison.a, comparison.b, identities)) return false;
+  for (ObjectId id = 0; id < comparison.a.size(); ++id)
+    if (comparison.a[id].kind == Kind::kTable && comparison.matching.is_by_oid[id]) return true;
+  return false;
 }
 
 std::set<ObjectId> find_placed_tables(const Comparison& comparison) {

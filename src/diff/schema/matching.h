@@ -48,15 +48,20 @@ struct Matching {
 // Returns the text that identifies an object among those with the same parent.
 std::string name_key(const Object& object);
 
-// Without a fork and identities, all objects are matched by name. A column that the identities show to be missing in B
-// is not matched by name, because a new column with its name has other values.
+// Returns true unless the identities lead from A to another database than B, which then only has the name of that one.
+bool is_same_database(const Catalog& a, const Catalog& b, const Identities& identities);
+
+// The identities are ignored unless is_same_database(). Without a fork and identities, all objects are matched by name.
+// A column that the identities show to be missing in B is not matched by name, because a new column with its name has
+// other values.
 Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
                const std::optional<Identities>& identities = {});
 
 // Returns the identities from A to B. `to_b` is as in Matching.
 Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
                            uint32_t shared_below);
-// Returns the identities from the catalog after a migration to the one before it. New columns get Identities::kNew.
+// Returns the identities from the catalog after a migration to the one before it. A new object is never the old one
+// with its name, and new columns get Identities::kNew.
 Identities list_identities_before_migration(const Catalog& after, const Catalog& before);
 
 // Two catalogs and their matching. The functions take an object of A that has a match.
@@ -85,6 +90,10 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
 
 // Returns whether an object of A is a partition that B has dropped or detached from its root, although B has that root.
 bool has_left_its_tree(const Comparison& comparison, ObjectId id);
+
+// Returns whether B is not the database that the identities lead to, but has tables with the OIDs of A's because of a
+// template. Their column numbers, tuples and files then only seem to continue those of A.
+bool is_copy_of_other_database(const Comparison& comparison, const Identities& identities);
 
 // Returns the tables of B that have other parents or bounds than in A, or that are new and have a parent.
 std::set<ObjectId> find_placed_tables(const Comparison& comparison);

@@ -1,3 +1,4 @@
+#include "common/base/failpoint.h"
 #include "diff/schema/read_catalog.h"
 
 #include <algorithm>
@@ -145,6 +146,7 @@ Result<Catalog> read_catalog(Session& session) {
   HELIUM_ASSIGN(const auto objects, session.query(objects_query(catalog.major_version)));
   HELIUM_ASSIGN(const auto dependencies, session.query(kDependenciesQuery));
   HELIUM_ASSIGN(const Row present, session.query_one(presence_query()));
+  if (!failpoint_is_set(Failpoint::kDatabasesAreCopies)) catalog.database = present.oid(6);
 
   Addresses addresses;
   HELIUM_ASSIGN(const auto sources, add_objects(objects, catalog, addresses));

@@ -1,5 +1,6 @@
 """A merge must write values only to the table and the column that earlier merges have paired with the source's."""
 
+import psycopg
 import pytest
 from request_support import merge_all, open_merge, rows
 
@@ -109,3 +110,60 @@ def test_the_new_column_of_a_migration_is_not_taken_for_one_of_a_third_branch(ma
     dev.sql(f"{migration}; INSERT INTO product VALUES (1, 80)")
     merge_all(dev, main, migration=migration, with_rows=True)
     assert rows(main, "SELECT stock, weight, gross FROM product") == [(None, None, 80)]
+
+
+@LONG
+@pytest.mark.parametrize("is_merged_before", [False, True])
+def test_values_of_a_table_that_a_third_branch_has_created_again_go_to_the_column_with_their_name(main, is_merged_before):
+    dev, staging = main.child(), main.child()
+    main.sql("ALTER TABLE product ADD stock int")
+    dev.sql("ALTER TABLE product ADD gross int")
+    merge_all(dev, staging)
+    if is_merged_before:
+        merge_all(staging, main)
+    staging.sql("DROP TABLE product; CREATE TABLE product (id int PRIMARY KEY, gross int)")
+    merge_all(staging, main)
+    dev.sql("INSERT INTO product VALUES (1, 80)")
+    merge_all(dev, main)
+    assert rows(main, "SELECT stock, gross FROM product") == [(None, 80)]
+
+
+@LONG
+def test_a_table_that_a_migration_creates_again_is_not_the_one_that_the_target_has_renamed(main):
+    dev = main.child()
+    main.sql("ALTER TABLE product RENAME TO archive; ALTER INDEX product_pkey RENAME TO archive_pkey")
+    migration = "DROP TABLE IF EXISTS product; CREATE TABLE product (id int PRIMARY KEY)"
+    dev.sql(f"{migration}; INSERT INTO product VALUES (1)")
+    merge_all(dev, main, migration=migration, with_rows=True)
+    assert (rows(main, "TABLE product"), rows(main, "TABLE archive")) == ([(1,)], [])
+
+
+def replace_database(branch, statement):
+    with psycopg.connect(branch.uri, dbname="postgres", autocommit=True) as connection:
+        connection.execute("DROP DATABASE neondb WITH (FORCE)")
+        connection.execute(statement)
+
+
+@LONG
+def test_a_merge_pairs_the_columns_of_a_database_that_the_source_has_created_again(main):
+    main.sql("ALTER TABLE product ADD price int")
+    dev = main.child()
+    replace_database(dev, "CREATE DATABASE neondb")
+    dev.sql("CREATE TABLE product (id int PRIMARY KEY, price int); CREATE TABLE other AS SELECT 1 AS n")
+    merge_all(dev, main)
+    main.sql("ALTER TABLE product RENAME price TO net; ALTER TABLE product ADD price int")
+    dev.sql("INSERT INTO product VALUES (1, 80)")
+    merge_all(main, dev)
+    assert rows(dev, "SELECT net, price FROM product") == [(80, None)]
+
+
+@LONG
+def test_a_merge_into_an_older_copy_of_the_database_is_refused(main):
+    dev = main.child()
+    main.sql("CREATE DATABASE older TEMPLATE neondb")
+    main.sql("ALTER TABLE product ADD gross int")
+    merge_all(main, dev, database_name="neondb")
+    replace_database(main, "ALTER DATABASE older RENAME TO neondb")
+    main.sql("ALTER TABLE product ADD stock int")
+    dev.sql("INSERT INTO product VALUES (1, 80)")
+    open_merge(dev, main, database_name="neondb").expect("conflicts", "replaced by a copy of a template")
