@@ -10,8 +10,8 @@
 #include <string_view>
 #include <vector>
 
-#include "diff/identities/identities.h"
 #include "diff/base/session.h"
+#include "diff/identities/identities.h"
 #include "diff/merge/merge_input.h"
 
 namespace helium::diff::merge {

@@ -1,10 +1,10 @@
-#include "common/base/failpoint.h"
 #include "diff/schema/read_catalog.h"
 
 #include <algorithm>
 #include <tuple>
 #include <unordered_map>
 
+#include "common/base/failpoint.h"
 #include "diff/schema/catalog_queries.h"
 #include "common/base/text/json.h"
 
