@@ -12,6 +12,7 @@ import xml.etree.ElementTree
 from runner import report
 from runner.builds import BuildError, build, build_dir, wrapper_of
 from runner.report import ADOPT_ORPHANS, CORES, OUTPUT_LINES, ROOT
+from runner.unit_tests import SYMBOLIZER
 
 # Container images often set this. Each of about twenty pytest processes would then compile all tests again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -146,7 +147,7 @@ def run_on_sanitized_daemons(preset, tests):
     with report.step(f"integration tests, {preset} daemons"), tempfile.TemporaryDirectory(dir="/var/tmp") as reports:
         os.chmod(reports, 0o1777)  # The agent runs as another user.
         # Leaks are not checked, because daemons exit without freeing their state, and tests kill them.
-        env = os.environ | {f"{tool}_OPTIONS": f"halt_on_error=1:log_path={reports}/report:{options}" for tool, options in
+        env = os.environ | {f"{tool}_OPTIONS": f"halt_on_error=1:log_path={reports}/report:{SYMBOLIZER}:{options}" for tool, options in
                             {"ASAN": "detect_leaks=0", "UBSAN": "print_stacktrace=1", "TSAN": "second_deadlock_stack=1"}.items()}
         env["HELIUM_TEST_BIN"] = str(_assemble_programs(preset))
         for part, workers in zip(_split_by_hosts(tests), (2 * CORES, CORES)):

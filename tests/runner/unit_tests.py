@@ -22,12 +22,14 @@ LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "control_sim_test", "vfs_test
                     "agent_test"}
 PARTS = 4
 
+# Without this, a report has only addresses. The symbolizer of clang is in a large package that the tests do not install.
+SYMBOLIZER = "external_symbolizer_path=/usr/bin/addr2line"
 SANITIZER_ENV = {
     "asan": {
-        "ASAN_OPTIONS": "detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=0",
-        "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
+        "ASAN_OPTIONS": f"detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=0:{SYMBOLIZER}",
+        "UBSAN_OPTIONS": f"print_stacktrace=1:halt_on_error=1:{SYMBOLIZER}",
     },
-    "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
+    "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp:{SYMBOLIZER}"},
 }
 
 # Searches and bulk work. The default check runs them in the release build, and ./check --quick leaves them out. They are many
