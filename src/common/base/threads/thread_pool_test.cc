@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <future>
 #include <latch>
 #include <set>
 #include <vector>
@@ -24,7 +25,9 @@ TEST(ThreadPool, BlockedTasksDoNotDelayOthers) {
 TEST(ThreadPool, TasksBeyondTheLimitRunInOrderOnTheSameThread) {
   std::vector<int> sequence;
   std::set<std::thread::id> threads;
-  std::latch submitted(1), done(1);
+  std::latch submitted(1);
+  // ThreadSanitizer does not see the load that ends std::latch::wait(), because it is inside libstdc++.so.
+  std::promise<void> done;
   ThreadPool pool(1);
   pool.submit([&] { submitted.wait(); });
   for (int i = 0; i < 4; ++i) {
@@ -33,9 +36,9 @@ TEST(ThreadPool, TasksBeyondTheLimitRunInOrderOnTheSameThread) {
       threads.insert(std::this_thread::get_id());
     });
   }
-  pool.submit([&] { done.count_down(); });
+  pool.submit([&] { done.set_value(); });
   submitted.count_down();
-  done.wait();
+  done.get_future().wait();
   EXPECT_EQ(sequence, (std::vector{0, 1, 2, 3}));
   EXPECT_EQ(threads.size(), 1u);
 }
