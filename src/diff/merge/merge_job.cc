@@ -553,7 +553,9 @@ Status MergeAttempt::check_schema() {
   const bool has_scripts = outcome_.scripts != Scripts();
   HELIUM_ASSIGN(const schema::Catalog result,
                 has_scripts ? schema::read_catalog(session_) : Result<schema::Catalog>(schema_->target().b));
-  outcome_.identities = schema_->identities(result, input_.is_target_base);
+  outcome_.identities = schema_->identities(
+      result,
+      {.is_target_base = input_.is_target_base, .only_migrates = !input_.migration.empty() && !input_.merges_rows});
   if (has_scripts || schema_->needs_check()) {
     report_progress("check", "checking the schema");
     add_schema_problems(schema_->check(result, outcome_.scripts.before + "\n" + outcome_.scripts.after),

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
+#include <set>
 
 #include "diff/merge/locks.h"
 
@@ -116,8 +117,10 @@ void add_risk(const MergeInput& input, Outcome& outcome, Problem problem) {
   outcome.problems.push_back(std::move(problem));
 }
 
-std::string list_briefly(const std::vector<std::string>& texts) {
+std::string list_briefly(std::vector<std::string> texts) {
   constexpr size_t kListed = 5;
+  std::set<std::string> seen;
+  std::erase_if(texts, [&](const std::string& text) { return !seen.insert(text).second; });
   std::string list;
   for (size_t i = 0; i < texts.size() && i < kListed; ++i)
     list += (i == 0 ? "" : i + 1 == texts.size() ? " and " : ", ") + texts[i];

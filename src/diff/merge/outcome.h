@@ -70,7 +70,7 @@ struct Outcome {
 void add_risk(const MergeInput& input, Outcome& outcome, Problem problem);
 
 // Joins the first few texts for a message, and says how many it left out.
-std::string list_briefly(const std::vector<std::string>& texts);
+std::string list_briefly(std::vector<std::string> texts);
 
 // Adds counts to the table's entry in Outcome::tables, or appends them.
 void add_table_outcome(Outcome& outcome, const TableOutcome& counts);

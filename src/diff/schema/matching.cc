@@ -12,6 +12,8 @@
 namespace helium::diff::schema {
 namespace {
 
+constexpr const char* kCreatedAgain = "created again";
+
 uint32_t writer_of(const Object& column) {
   return static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
 }
@@ -158,8 +160,7 @@ class Matcher {
   std::set<ObjectId> excluded_a_, excluded_b_;  // These are not matched by name.
 };
 
-// Returns their addresses.
-std::set<std::string> find_dropped_columns(const Catalog& catalog) {
+std::set<std::string> addresses_of_dropped_columns(const Catalog& catalog) {
   std::set<std::string> addresses;
   for (const Object& object : catalog.objects)
     for (const auto address : std::views::split(object.detail("dropped columns"), ' '))
@@ -169,6 +170,73 @@ std::set<std::string> find_dropped_columns(const Catalog& catalog) {
 
 bool is_same_reference(const Matching& matching, ObjectId a, ObjectId b) {
   return a == kNone || b == kNone ? a == b : matching.to_b[a] == b;
+}
+
+std::optional<Identities> usable_identities(const Catalog& a, const Catalog& b,
+                                            const std::optional<Identities>& identities) {
+  return identities && is_same_database(a, b, *identities) ? identities : std::nullopt;
+}
+
+void mark_converted_columns(Comparison& comparison, const Fork& fork) {
+  auto& [a, b, matching] = comparison;
+  std::set<ObjectId> tables, with_other_default;  // Setting a default or an identity also writes the column's row.
+  for (const Catalog* catalog : {&a, &b}) {
+    for (ObjectId id = 0; id < catalog->size(); ++id) {
+      const Object& each = (*catalog)[id];
+      const ObjectId column = each.kind == Kind::kDefault    ? each.parent
+                              : each.kind == Kind::kSequence ? each.link
+                                                             : kNone;
+      const ObjectId old = catalog == &a ? id : matching.to_a[id];
+      if (column != kNone &&
+          (old == kNone || matching.to_b[old] == kNone || !comparison.changed_properties(old).empty()))
+        with_other_default.insert(catalog == &a ? matching.to_b[column] : column);
+    }
+  }
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    const ObjectId old = matching.to_a[id];
+    const std::string& file = b[id].detail("file");  // A new table's file has the number of its OID.
+    if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != file &&
+        (fork.is_linear || file != std::to_string(b[id].oid))) {
+      // The statement has named the root of the table's tree at that time.
+      tables.insert({b.root_of(id), matching.to_b[a.root_of(old)]});
+      if (comparison.differs(old, "link") || comparison.differs(old, "partition bound")) tables.insert(id);
+    }
+  }
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    const ObjectId old = matching.to_a[id];
+    if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
+        comparison.differs(old, "type"))
+      continue;
+    if (!is_unchanged_since(fork, a[old])) {  // Both sides use the same transaction ids after their fork.
+      b.objects[id].details["rewritten"] = "perhaps on both sides";
+      continue;
+    }
+    if (a[old].detail("xmin") == b[id].detail("xmin")) continue;
+    // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
+    const bool has_other_cause = with_other_default.contains(id) || comparison.is_renamed(old) ||
+                                 a[old].has_detail("missing") != b[id].has_detail("missing") ||
+                                 !comparison.changed_properties(old).empty();
+    b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";
+  }
+}
+
+// The columns of a partition follow those of its root, so a new partition counts only together with that root.
+void mark_tables_created_again(Comparison& comparison, const std::optional<Identities>& identities) {
+  auto& [a, b, matching] = comparison;
+  const auto shares_only_its_name = [&](ObjectId table) {
+    const ObjectId old = matching.to_a[table];
+    if (old == kNone || matching.is_by_oid[old]) return false;
+    const std::string identity = identities ? identities->find(address_of(a[old])) : Identities::kAbsent;
+    return identity != address_of(b[table]) && identity != Identities::kNew;
+  };
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    if (b[id].kind == Kind::kTable && shares_only_its_name(id) &&
+        (a[matching.to_a[id]].link == kNone || shares_only_its_name(b.root_of(id))))
+      b.objects[id].details[kCreatedAgain] = "yes";
+  }
+  for (ObjectId id = 0; id < b.size(); ++id)
+    if (b[id].kind == Kind::kColumn && matching.to_a[id] != kNone && is_created_again(b, id))
+      b.objects[id].details["rewritten"] = "yes";
 }
 
 }  // namespace
@@ -211,7 +279,7 @@ bool is_same_database(const Catalog& a, const Catalog& b, const Identities& iden
 
 Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork,
                const std::optional<Identities>& identities) {
-  return Matcher(a, b, fork, identities && is_same_database(a, b, *identities) ? identities : std::nullopt).run();
+  return Matcher(a, b, fork, usable_identities(a, b, identities)).run();
 }
 
 Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
@@ -229,8 +297,8 @@ Identities list_identities(const Catalog& a, const Catalog& b, const std::vector
   for (const Object& object : a.objects) oids_in_a.insert(object.oid);
   for (const Object& object : b.objects)
     if (!oids_in_a.contains(object.oid)) identities.set(std::to_string(object.oid), Identities::kAbsent);
-  const std::set<std::string> dropped_in_b = find_dropped_columns(b);
-  for (const std::string& address : find_dropped_columns(a))
+  const std::set<std::string> dropped_in_b = addresses_of_dropped_columns(b);
+  for (const std::string& address : addresses_of_dropped_columns(a))
     if (!dropped_in_b.contains(address)) identities.set(address, Identities::kAbsent);
   if (a.database != 0) identities.set(std::to_string(a.database), std::to_string(b.database));
   return identities;
@@ -243,7 +311,7 @@ Identities list_identities_before_migration(const Catalog& after, const Catalog&
     if (!migration.matching.is_by_oid[id]) to_before[id] = kNone;
   Identities identities = list_identities(after, before, to_before, migration.shared_below());
   for (ObjectId id = 0; id < after.size(); ++id)
-    if (after[id].kind == Kind::kColumn && to_before[id] == kNone)
+    if ((after[id].kind == Kind::kTable || after[id].kind == Kind::kColumn) && to_before[id] == kNone)
       identities.set(address_of(after[id]), Identities::kNew);
   return identities;
 }
@@ -307,48 +375,14 @@ bool Comparison::is_moved(ObjectId id) const {
   return !is_same_reference(matching, a[id].parent, b[matching.to_b[id]].parent);
 }
 
-void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork) {
-  auto& [a, b, matching] = comparison;
-  if (!fork) return;
-  std::set<ObjectId> tables, with_other_default;  // Setting a default or an identity also writes the column's row.
-  for (const Catalog* catalog : {&a, &b}) {
-    for (ObjectId id = 0; id < catalog->size(); ++id) {
-      const Object& each = (*catalog)[id];
-      const ObjectId column = each.kind == Kind::kDefault    ? each.parent
-                              : each.kind == Kind::kSequence ? each.link
-                                                             : kNone;
-      const ObjectId old = catalog == &a ? id : matching.to_a[id];
-      if (column != kNone &&
-          (old == kNone || matching.to_b[old] == kNone || !comparison.changed_properties(old).empty()))
-        with_other_default.insert(catalog == &a ? matching.to_b[column] : column);
-    }
-  }
-  for (ObjectId id = 0; id < b.size(); ++id) {
-    const ObjectId old = matching.to_a[id];
-    const std::string& file = b[id].detail("file");  // A new table's file has the number of its OID.
-    if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != file &&
-        (fork->is_linear || file != std::to_string(b[id].oid))) {
-      // The statement has named the root of the table's tree at that time.
-      tables.insert({b.root_of(id), matching.to_b[a.root_of(old)]});
-      if (comparison.differs(old, "link") || comparison.differs(old, "partition bound")) tables.insert(id);
-    }
-  }
-  for (ObjectId id = 0; id < b.size(); ++id) {
-    const ObjectId old = matching.to_a[id];
-    if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
-        comparison.differs(old, "type"))
-      continue;
-    if (!is_unchanged_since(*fork, a[old])) {  // Both sides use the same transaction ids after their fork.
-      b.objects[id].details["rewritten"] = "perhaps on both sides";
-      continue;
-    }
-    if (a[old].detail("xmin") == b[id].detail("xmin")) continue;
-    // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
-    const bool has_other_cause = with_other_default.contains(id) || comparison.is_renamed(old) ||
-                                 a[old].has_detail("missing") != b[id].has_detail("missing") ||
-                                 !comparison.changed_properties(old).empty();
-    b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";
-  }
+void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork,
+                            const std::optional<Identities>& identities) {
+  if (fork) mark_converted_columns(comparison, *fork);
+  mark_tables_created_again(comparison, usable_identities(comparison.a, comparison.b, identities));
+}
+
+bool is_created_again(const Catalog& b, ObjectId id) {
+  return b[b[id].kind == Kind::kColumn ? b[id].parent : id].has_detail(kCreatedAgain);
 }
 
 bool has_left_its_tree(const Comparison& comparison, ObjectId id) {

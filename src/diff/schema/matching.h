@@ -61,7 +61,7 @@ Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fo
 Identities list_identities(const Catalog& a, const Catalog& b, const std::vector<ObjectId>& to_b,
                            uint32_t shared_below);
 // Returns the identities from the catalog after a migration to the one before it. A new object is never the old one
-// with its name, and new columns get Identities::kNew.
+// with its name, and new tables and columns get Identities::kNew.
 Identities list_identities_before_migration(const Catalog& after, const Catalog& before);
 
 // Two catalogs and their matching. The functions take an object of A that has a match.
@@ -86,7 +86,14 @@ struct Comparison {
 // Sets the detail "rewritten" of each column of B that ALTER COLUMN ... TYPE may have converted, even to the same type.
 // That statement gives the column a new row in pg_attribute, and the table a new file. The detail is "perhaps" if
 // something else explains the new row, "perhaps on both sides" if A has a new row too, and otherwise "yes".
-void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork);
+//
+// It is also "yes" for all columns of a table that B has dropped and created again, because a column with the old name
+// may hold other values. Such a table gets the detail "created again". The arguments are those of match().
+void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork,
+                            const std::optional<Identities>& identities);
+
+// Takes an object of B, and returns true if it is a table with the detail "created again", or a column of one.
+bool is_created_again(const Catalog& b, ObjectId id);
 
 // Returns whether an object of A is a partition that B has dropped or detached from its root, although B has that root.
 bool has_left_its_tree(const Comparison& comparison, ObjectId id);

@@ -32,6 +32,11 @@ bool holds_data(const Catalog& catalog, ObjectId id) {
   return object.kind == Kind::kColumn && catalog[object.parent].kind == Kind::kTable && !object.has("generated");
 }
 
+// Returns the relation of a column, and any other object itself.
+ObjectId table_of(const Catalog& catalog, ObjectId id) {
+  return catalog[id].kind == Kind::kColumn ? catalog[id].parent : id;
+}
+
 // Returns the files of a table and of its partitions. They change when PostgreSQL rewrites the table.
 std::set<std::string> files_of(const CatalogIndex& index, ObjectId table) {
   std::set<std::string> files;
@@ -60,25 +65,39 @@ Comparison SchemaMerge::compare_with_merged(const Catalog& migrated) const {
   return actual;
 }
 
-MergedIdentities SchemaMerge::identities(const Catalog& migrated, bool is_target_base) const {
+MergedIdentities SchemaMerge::identities(const Catalog& migrated, const IdentityOptions& options) const {
   const Comparison actual = compare_with_merged(migrated);
   const auto in_result = [&](ObjectId merged) { return merged == kNone ? kNone : actual.matching.to_b[merged]; };
+  // These take an object of the base, or kNone.
+  const auto is_new_in = [](const Comparison& side, ObjectId id) {
+    return id != kNone && side.matching.to_b[id] != kNone && is_created_again(side.b, side.matching.to_b[id]);
+  };
+  const auto is_left_out = [&](ObjectId id) {
+    return is_new_in(source_, id) && (options.only_migrates || !selection_.a[table_of(source_.a, id)]);
+  };
+
   std::vector<ObjectId> to_result(source_.b.size(), kNone), to_source(migrated.size(), kNone);
   for (ObjectId id = 0; id < source_.b.size(); ++id) {
-    if (!is_dropped_in_target(id)) to_result[id] = in_result(from_source_[id]);
+    const ObjectId base = source_.matching.to_a[table_of(source_.b, id)];
+    if (is_dropped_in_target(id) || is_left_out(base) || is_new_in(target_, base)) continue;
+    to_result[id] = in_result(from_source_[id]);
     if (to_result[id] != kNone) to_source[to_result[id]] = id;
   }
-  const uint32_t shared_below = std::min(source_.shared_below(), target_.shared_below());
-  MergedIdentities found{
-      .source_to_target = list_identities(source_.b, migrated, to_result, shared_below),
-      .base_to_source = is_target_base ? list_identities(migrated, source_.b, to_source, shared_below)
-                                       : list_identities(source_.a, source_.b, source_.matching.to_b, shared_below)};
+  MergedIdentities found;
+  std::vector<ObjectId> base_to_source = source_.matching.to_b;
   for (ObjectId id = 0; id < source_.a.size(); ++id) {
-    const ObjectId in_target = target_.matching.to_b[id];
-    if (source_.matching.to_b[id] != kNone || in_target == kNone) continue;
-    if (const ObjectId result = in_result(merged_.matching.to_b[in_target]); result != kNone)
-      found.retained[address_of(source_.a[id])] = address_of(migrated[result]);
+    const ObjectId table = table_of(source_.a, id), in_target = target_.matching.to_b[id];
+    if (is_left_out(table)) base_to_source[id] = kNone;
+    if (base_to_source[id] != kNone || is_new_in(target_, table)) continue;
+    const ObjectId result = in_target == kNone ? kNone : in_result(merged_.matching.to_b[in_target]);
+    // A column without an entry would follow the entry of its table.
+    if (result != kNone || (id != table && found.retained.contains(address_of(source_.a[table]))))
+      found.retained[address_of(source_.a[id])] = result == kNone ? Identities::kAbsent : address_of(migrated[result]);
   }
+  const uint32_t shared_below = std::min(source_.shared_below(), target_.shared_below());
+  found.source_to_target = list_identities(source_.b, migrated, to_result, shared_below);
+  found.base_to_source = options.is_target_base ? list_identities(migrated, source_.b, to_source, shared_below)
+                                                : list_identities(source_.a, source_.b, base_to_source, shared_below);
   return found;
 }
 

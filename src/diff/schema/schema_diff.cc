@@ -26,7 +26,7 @@ Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> f
     HELIUM_TRY(find_uncommitted(b, unconfirmed_writers(comparison.a, comparison.b, *fork), fork->open_xids));
   }
   comparison.matching = match(comparison.a, comparison.b, fork, identities);
-  mark_rewritten_columns(comparison, fork);
+  mark_rewritten_columns(comparison, fork, identities);
   return comparison;
 }
 

@@ -439,7 +439,7 @@ SchemaMerge::SchemaMerge(Comparison diff, Catalog target, const std::optional<Fo
   target_.a = source_.a;
   target_.b = std::move(target);
   target_.matching = match(target_.a, target_.b, fork, identities);
-  mark_rewritten_columns(target_, fork);
+  mark_rewritten_columns(target_, fork, identities);
   source_parts_ = CatalogIndex(source_.b).parts;
   Builder(*this).run();
 }

@@ -34,6 +34,11 @@ struct TargetRelation {
   std::map<std::string, TargetColumn> columns;  // By the name in the source. Those that the target dropped are absent.
 };
 
+struct IdentityOptions {
+  bool is_target_base = false;  // The target is a copy of the base.
+  bool only_migrates = false;   // The merge runs a user's migration, and takes nothing else from the source.
+};
+
 class SchemaMerge {
  public:
   // `diff` compares the base with the source. `target` is the catalog before any script has run, and `fork` and
@@ -59,8 +64,9 @@ class SchemaMerge {
   // target that the source did not drop. `scripts` is the text of all scripts that ran.
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
 
-  // `migrated` is as in check(). `is_target_base` means that the target is a copy of the base.
-  MergedIdentities identities(const Catalog& migrated, bool is_target_base = false) const;
+  // `migrated` is as in check(). A table that was created again gets no identity until a merge has taken it to the
+  // other side. Later merges then still see that only its name is the same.
+  MergedIdentities identities(const Catalog& migrated, const IdentityOptions& options = {}) const;
 
   const Selection& selection() const { return selection_; }  // in the base and in the source
   // Compares the base with the source.

@@ -186,10 +186,10 @@ class Fork:
             migrated.sql("ALTER DATABASE {} SET {} = '{}'".format(migrated.name, *setting.split("=")))
         result = run_job(self.job(job="migrate", target=migrated.dsn, migration=sql))
         assert result["outcome"] == "merged", result
-        self.diff(migrated, schema_only=not with_rows)
+        self.diff(migrated, schema_only=not with_rows, identities=result["to_base"])
         migrated.drop()
         return {"migration": sql, "rows": with_rows, "migration_changes_schema": result["changes_schema"],
-                "base_is_ancestor": False}
+                "base_is_ancestor": False, "identities": result["to_base"]}
 
     def job(self, **options):
         return {"job": "merge", "diff_file": str(self.diff_file), "report_file": str(self.report_file),

@@ -1,8 +1,10 @@
 """A merge must write values only to the table and the column that earlier merges have paired with the source's."""
 
+import json
+
 import psycopg
 import pytest
-from request_support import merge_all, open_merge, rows
+from request_support import merge, merge_all, open_merge, rows, run
 
 LONG = pytest.mark.long
 
@@ -124,8 +126,76 @@ def test_values_of_a_table_that_a_third_branch_has_created_again_go_to_the_colum
     staging.sql("DROP TABLE product; CREATE TABLE product (id int PRIMARY KEY, gross int)")
     merge_all(staging, main)
     dev.sql("INSERT INTO product VALUES (1, 80)")
-    merge_all(dev, main)
+    merge_all(dev, main, accept=["missed_rows"])
     assert rows(main, "SELECT stock, gross FROM product") == [(None, 80)]
+
+
+CREATE_ITEM = "CREATE TABLE item (id int PRIMARY KEY, price int)"
+RENAME_PRICE = "ALTER TABLE item RENAME price TO net; ALTER TABLE item ADD price int"
+
+
+def expect_stop_for_item(source, target, **choices):
+    open_merge(source, target, **choices).expect("conflicts", "created table public.item again").post("close")
+
+
+@LONG
+@pytest.mark.parametrize("change", ["INSERT INTO item VALUES (1, 80)", "ALTER TABLE item RENAME price TO cost"], ids=["rows", "column"])
+def test_a_change_of_a_table_that_a_third_branch_has_created_again_stops_the_merge(main, change):
+    dev, staging = main.child(), main.child()
+    dev.sql(CREATE_ITEM)
+    merge_all(dev, staging)
+    staging.sql(f"DROP TABLE item; {CREATE_ITEM}")
+    merge_all(staging, main)
+    main.sql(RENAME_PRICE)
+    dev.sql(change)
+    expect_stop_for_item(dev, main)
+
+
+@LONG
+def test_a_table_that_the_target_has_created_again_stops_merges_until_the_source_has_it_too(main):
+    main.sql(CREATE_ITEM)
+    dev = main.child()
+    main.sql(f"DROP TABLE item; {CREATE_ITEM}")
+    dev.sql("CREATE INDEX ON other (n)")
+    merge_all(dev, main)
+    dev.sql("INSERT INTO item VALUES (1, 80)")
+    expect_stop_for_item(dev, main)
+    merge_all(dev, main, accept=["missed_rows"])
+    merge_all(main, dev)
+    main.sql(RENAME_PRICE)
+    dev.sql("INSERT INTO item VALUES (2, 90)")
+    merge_all(dev, main)
+    assert rows(main, "SELECT net, price FROM item ORDER BY id") == [(80, None), (90, None)]
+
+
+@LONG
+@pytest.mark.parametrize("part", [{"tables": ["other"]}, {"schema_only": True, "accept": ["missed_rows"]},
+                                  {"migration": "INSERT INTO other VALUES (1)"}], ids=lambda part: [*part][0])
+def test_a_partial_merge_does_not_hide_that_the_source_has_created_a_table_again(main, part):
+    main.sql(f"{CREATE_ITEM}; INSERT INTO item VALUES (1, 8)")
+    dev = main.child()
+    dev.sql(f"ALTER TABLE item RENAME TO old; ALTER INDEX item_pkey RENAME TO old_pkey; {CREATE_ITEM}")
+    dev.sql("INSERT INTO item SELECT id, price * 100 FROM old; DROP TABLE old; INSERT INTO other VALUES (1)")
+    merge_all(dev, main, **part)
+    main.sql("INSERT INTO item VALUES (2, 9)")
+    expect_stop_for_item(dev, main)
+
+
+@LONG
+def test_values_go_to_the_new_column_of_an_undo_only_by_the_choice_for_that_conflict(main):
+    dev = main.child()
+    dev.sql("ALTER TABLE product ADD gross int")
+    request = merge(dev, main)
+    for _ in range(2):
+        request = json.loads(run(main, "undo", "merge", request["id"], "--yes", "--json").stdout)
+    dev.sql("INSERT INTO product VALUES (1, 80)")
+    request = open_merge(dev, main, resolve_all="source").expect("conflicts")
+    [conflict] = request.conflicts()["conflicts"]
+    assert (conflict["kind"], conflict["choices"]) == ("column_dropped_in_target", ["source", "target"])
+    request.patch(resolutions=[{"conflict_id": conflict["id"], "choice": "source"}]).expect("ready").post("merge").expect("merged")
+    dev.sql("INSERT INTO product VALUES (2, 90)")
+    merge_all(dev, main)
+    assert rows(main, "TABLE product ORDER BY id") == [(1, 80), (2, 90)]
 
 
 @LONG

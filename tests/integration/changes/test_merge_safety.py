@@ -334,6 +334,26 @@ def test_values_of_a_dropped_column_are_not_written_to_a_new_one_with_its_name(f
     assert f.target.sql("TABLE product") == [(1, None, 3)]
 
 
+def test_a_resolution_can_write_the_values_of_a_dropped_column_to_the_new_one_with_its_name(fork):
+    f = fork("CREATE TABLE product (id int PRIMARY KEY, price int); INSERT INTO product VALUES (1, NULL), (2, 20)")
+    f.change("UPDATE product SET price = id * 11; INSERT INTO product VALUES (3, 33)", "ALTER TABLE product DROP price, ADD price int")
+    f.blocked("conflicts", default_choice="source")
+    [conflict] = f.report()
+    resolutions = [resolve(conflict, "source")]
+    f.blocked("conflicts", resolutions=resolutions)
+    assert [each["kind"] for each in f.report()] == ["column_dropped_in_target", "both_updated"]
+    f.merge(resolutions=resolutions, default_choice="target")
+    assert f.target.sql("TABLE product ORDER BY id") == [(1, 11), (2, None), (3, 33)]
+
+
+@pytest.mark.parametrize("is_in_source", [False, True], ids=["target", "source"])
+def test_a_table_that_one_side_has_created_again_stops_the_rows_of_the_other(fork, is_in_source):
+    table = "CREATE TABLE item (id int PRIMARY KEY, price int);"
+    changes = ["INSERT INTO item VALUES (1, 80)", f"DROP TABLE item; {table} ALTER TABLE item RENAME price TO net; ALTER TABLE item ADD price int"]
+    f = fork(table).change(*(changes[::-1] if is_in_source else changes))
+    assert "created table public.item again" in f.blocked("missed_rows")["message"]
+
+
 @pytest.mark.parametrize("statements", ["ALTER TABLE account ADD title text; UPDATE account SET title = role; ALTER TABLE account DROP role",
                                         "ALTER TABLE account ALTER role TYPE varchar USING upper(role)"], ids=["moved", "converted"])
 def test_a_table_that_cannot_be_read_does_not_hide_moved_data_from_a_merge_of_the_schema(fork, statements):

@@ -42,8 +42,10 @@ class MoveFinder {
     }
     for (const auto& [column, is_certain] : signs_.rewritten_columns) {
       const bool has_other_values = result_.converted_columns.contains(column);
+      const ObjectId table = source_[column].parent;
       if (has_other_values || is_certain)
-        add(DataMove::Kind::kConverted, in_base(source_[column].parent), "converted", column);
+        result_.moves.push_back(
+            {DataMove::Kind::kConverted, in_base(table), describe_conversion(source_, column), table});
       if (!signs_.has_replaced_enum) result_.converted_columns.erase(column);  // The scripts need not change its type.
     }
     return std::move(result_);

@@ -84,6 +84,11 @@ MigrationSigns find_migration_signs(const schema::Comparison& comparison, const 
   return std::move(finder.signs);
 }
 
+std::string describe_conversion(const schema::Catalog& side, ObjectId column) {
+  return schema::is_created_again(side, column) ? "created " + side.describe(side[column].parent) + " again"
+                                                : "converted " + side.describe(column);
+}
+
 std::string find_shared_change(const schema::SchemaMerge& merge) {
   const schema::Comparison& source = merge.source();
   for (schema::ObjectId id = 0; id < source.b.size(); ++id) {

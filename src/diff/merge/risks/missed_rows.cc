@@ -261,7 +261,7 @@ Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId id, 
   if (signs.columns_with_new_sequence.contains(id) && !input_.is_undo)
     return "gave a new sequence to " + in_target.b.describe(id);
   const bool is_rewritten = signs.rewritten_columns.contains(id);
-  if (is_rewritten && signs.rewritten_columns.at(id)) return "converted " + in_target.b.describe(id);
+  if (is_rewritten && signs.rewritten_columns.at(id)) return describe_conversion(in_target.b, id);
   if (!is_rewritten && !in_target.is_renamed(old)) return "";
   HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, old));
   if (is_rewritten && share > 0) return "converted " + in_target.b.describe(id);
