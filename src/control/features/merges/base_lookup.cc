@@ -120,8 +120,8 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
     HELIUM_ASSIGN(base.state, leased);
     if (base.unverified_request_id.empty()) return std::move(base);
     return fail(kNotAllowed, fmt::format("the earlier merge {} is not verified yet", base.unverified_request_id),
-                "Try again when that merge request is no longer merging. If it is closed, run a diff of its target "
-                "first.");
+                "Try again when that merge request is no longer merging. If it is closed, run 'helium diff TARGET "
+                "--base-with SOURCE' for its branches first.");
   }
   return fail(
       unclear_base("the merge base is no longer stored: its branch was deleted, or it has left the restore window",
