@@ -1266,7 +1266,7 @@ paths:
                   type: string
                   nullable: true
                   enum: [source, target]
-                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted.
+                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted, and it never writes to a column that the target has replaced.
       responses:
         '201':
           description: Success.
@@ -1323,7 +1323,7 @@ paths:
                   type: string
                   nullable: true
                   enum: [source, target]
-                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted.
+                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted, and it never writes to a column that the target has replaced.
                 resolutions:
                   type: array
                   items: {$ref: '#/components/schemas/MergeResolution'}

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <functional>
 #include <list>
 #include <memory>
 #include <nlohmann/json.hpp>
@@ -318,6 +319,7 @@ Status MergeAttempt::plan_schema() {
     if (job_.base.is_missed()) return request_base();
   }
   schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
+  schema_->pair_replaced_columns(std::bind_front(&ConflictLog::writes_to_new_column, &log_));
   if (input_.identities && is_copy_of_other_database(schema_->target(), *input_.identities)) {
     add_schema_problems(
         {{"database", "The target's database was replaced by a copy of a template since the merge base."}},

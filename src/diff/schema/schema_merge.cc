@@ -27,6 +27,10 @@ std::vector<std::string> path_of(const Catalog& catalog, ObjectId id) {
   return path;
 }
 
+std::string schema_name(const Catalog& catalog, ObjectId relation) {
+  return catalog[relation].parent == kNone ? "pg_catalog" : catalog[catalog[relation].parent].name;
+}
+
 bool is_same_value(const Object& one, const Object& other, const std::string& property) {
   if (one.has(property) != other.has(property)) return false;
   if (is_routine(one.kind) || !(one.fingerprints.contains(property) || other.fingerprints.contains(property)))
@@ -489,17 +493,32 @@ RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId 
 bool SchemaMerge::is_dropped_in_target(ObjectId id) const {
   const ObjectId base = source_.matching.to_a[id];
   return source_.b[id].kind == Kind::kColumn && !source_.b[id].has("generated") && base != kNone &&
-         target_.matching.to_b[base] == kNone;
+         target_.matching.to_b[base] == kNone && !paired_replacements_.contains(id);
+}
+
+bool SchemaMerge::is_replaced_in_target(ObjectId id) const {
+  return paired_replacements_.contains(id) ||
+         (is_dropped_in_target(id) && from_source_[id] != kNone && !merged_.b[from_source_[id]].has("generated"));
+}
+
+void SchemaMerge::pair_replaced_columns(const std::function<bool(const std::string&, const std::string&)>& is_chosen) {
+  const Catalog& merged = merged_.b;
+  for (ObjectId id = 0; id < source_.b.size(); ++id) {
+    if (!is_replaced_in_target(id)) continue;
+    for (ObjectId table = merged[from_source_[id]].parent; table != kNone; table = merged[table].link) {
+      if (is_chosen(schema_name(merged, table) + "." + merged[table].name, source_.b[id].name))
+        paired_replacements_.insert(id);
+    }
+  }
 }
 
 std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) const {
   const ObjectId id = source_.b.find_relation(source_oid);
   if (id == kNone || from_source_[id] == kNone) return std::nullopt;
   const Catalog& merged = merged_.b;
-  const Object& object = merged[from_source_[id]];
-  TargetRelation relation{.schema = object.parent == kNone ? "pg_catalog" : merged[object.parent].name,
-                          .name = object.name};
+  TargetRelation relation{.schema = schema_name(merged, from_source_[id]), .name = merged[from_source_[id]].name};
   for (const ObjectId column : source_parts_[id]) {
+    if (is_replaced_in_target(column)) relation.replaced_columns.insert(source_.b[column].name);
     if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone || is_dropped_in_target(column))
       continue;
     const ObjectId base = source_.matching.to_a[column];

@@ -3,8 +3,10 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -32,6 +34,9 @@ struct TargetColumn {
 struct TargetRelation {
   std::string schema, name;
   std::map<std::string, TargetColumn> columns;  // By the name in the source. Those that the target dropped are absent.
+  // The names in the source of the columns that the target has dropped and added again. They are in `columns` only
+  // after SchemaMerge::pair_replaced_columns().
+  std::set<std::string> replaced_columns{};
 };
 
 struct IdentityOptions {
@@ -53,6 +58,11 @@ class SchemaMerge {
   bool has_changes() const;
   // Returns the scripts that make the source's changes in the target, except for those that it already has.
   Migration migration(const MigrationOptions& options = {}) const;
+
+  // Decides for each column that the target has dropped and added again whether the new one takes the source's values.
+  // `is_chosen` gets the table's "schema.name" in the merged schema, and the column's name in the source. The choice
+  // for a partitioned table also applies to its partitions.
+  void pair_replaced_columns(const std::function<bool(const std::string& table, const std::string& column)>& is_chosen);
 
   // Takes the OID in the source. Returns nothing if the target has dropped the relation, or if it is not in the
   // catalog, as is the case for a member of an extension.
@@ -82,8 +92,10 @@ class SchemaMerge {
   class Builder;
   Comparison compare_with_merged(const Catalog& migrated) const;
   // Returns true if this object of the source is a column that the target has dropped. A new column with the
-  // same name is another one, whose values may mean something else.
+  // same name is another one, whose values may mean something else, unless pair_replaced_columns() has paired them.
   bool is_dropped_in_target(ObjectId id) const;
+  // Returns true if the target has dropped this column of the source, and has a new one with its name.
+  bool is_replaced_in_target(ObjectId id) const;
   RenamedLabels find_renamed_labels(const Catalog& catalog, ObjectId column) const;
   void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;
 
@@ -93,6 +105,7 @@ class SchemaMerge {
   Selection selection_;
   std::vector<ObjectId> from_source_;                // for each object of the source, the merged object or kNone
   std::vector<std::vector<ObjectId>> source_parts_;  // CatalogIndex::parts of the source
+  std::set<ObjectId> paired_replacements_;           // columns of the source
   std::vector<Problem> conflicts_;
 };
 

@@ -120,6 +120,12 @@ const EXPLANATIONS: Record<string, string> = {
   table_dropped_in_target: 'The target has dropped this table, so the changes to its rows cannot be merged.',
 };
 
+function explain(conflict: Conflict) {
+  return conflict.kind === 'column_dropped_in_target' && conflict.choices?.includes('source')
+    ? 'The target has dropped this column and added a new one with its name. Take the source to write its values there.'
+    : EXPLANATIONS[conflict.kind];
+}
+
 function ConflictCard(props: {
   request: MergeRequest;
   conflict: Conflict;
@@ -205,7 +211,7 @@ function ConflictCard(props: {
         <div className="grow">
           <h2 className="mono breakable">{title}</h2>
           <p className="dim small">
-            {EXPLANATIONS[conflict.kind]}{' '}
+            {explain(conflict)}{' '}
             {hasEqualValues &&
               'An equal value can be the same change, or two changes that must both count, such as two sales from a stock. '}
             {conflict.stale && 'The row has changed since the last choice, so choose again.'}

@@ -10,6 +10,18 @@
 namespace helium::diff::merge {
 namespace {
 
+constexpr std::string_view kColumnDroppedInTarget = "column_dropped_in_target";
+
+std::string id_of(const TableConflict& conflict, const std::string& table_name) {
+  Values identity = {std::string(conflict.kind), table_name};
+  if (!conflict.column.empty()) identity.emplace_back(conflict.column);
+  return hash_values(identity, 32);
+}
+
+std::string version_of(const TableConflict& conflict) {
+  return hash_values({conflict.column.empty() ? std::to_string(conflict.count) : "", conflict.fingerprint}, 16);
+}
+
 nlohmann::json column_names(const TableLayout& table, const std::vector<size_t>& positions) {
   nlohmann::json names = nlohmann::json::array();
   for (const size_t i : positions) names.push_back(table.columns[i].name);
@@ -80,14 +92,27 @@ Result<std::optional<Resolution>> ConflictLog::add_conflict(const TableLayout& t
   entry["count"] = conflict.count;
   entry["choices"] = conflict.only_choice ? nlohmann::json::array({to_string(*conflict.only_choice)})
                                           : nlohmann::json::array({"source", "target"});
-  Values identity = {std::string(conflict.kind), table.display_name()};
-  if (!conflict.column.empty()) {
-    entry["conflicting_columns"].push_back(conflict.column);
-    identity.emplace_back(conflict.column);
-  }
-  const std::string count = conflict.column.empty() ? std::to_string(conflict.count) : "";
-  return resolve(std::move(entry), hash_values(identity, 32), hash_values({count, conflict.fingerprint}, 16), true,
+  if (!conflict.column.empty()) entry["conflicting_columns"].push_back(conflict.column);
+  return resolve(std::move(entry), id_of(conflict, table.display_name()), version_of(conflict), conflict.allows_default,
                  counts);
+}
+
+Status ConflictLog::add_column_dropped_in_target(const TableLayout& table, const std::string& column, int64_t count,
+                                                 TableOutcome& counts) {
+  TableConflict conflict{.kind = kColumnDroppedInTarget,
+                         .count = count,
+                         .column = column,
+                         .allows_default = input_->default_choice == Choice::kTarget};
+  if (!table.replaced_columns.contains(column)) conflict.only_choice = Choice::kTarget;
+  HELIUM_TRY(add_conflict(table, conflict, counts));
+  return {};
+}
+
+bool ConflictLog::writes_to_new_column(const std::string& table_name, const std::string& column) const {
+  const TableConflict conflict{.kind = kColumnDroppedInTarget, .column = column};
+  const auto given = input_->resolutions.find(id_of(conflict, table_name));
+  return given != input_->resolutions.end() && given->second.version == version_of(conflict) &&
+         given->second.choice == Choice::kSource;
 }
 
 Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, const std::string& id,

@@ -58,7 +58,9 @@ StagedTable::StagedTable(Session& session, const DiffReader& diff, const DiffTab
     const bool is_in_target = std::ranges::any_of(layout_.columns, [&](const Column& column) {
       return column.role != ColumnRole::kTargetOnly && column.position == position;
     });
-    if (!is_in_target && !changes_.columns[position].is_generated) dropped_positions_.push_back(position);
+    const DiffColumn& column = changes_.columns[position];
+    if ((!is_in_target && !column.is_generated) || layout_.replaced_columns.contains(column.name))
+      dropped_positions_.push_back(position);
   }
 }
 
@@ -139,7 +141,7 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
   longest_line_bytes_ = std::max(longest_line_bytes_, change.old_line.size() + change.new_line.size());
   for (const size_t position : dropped_positions_) {
     if (has_new && (*new_fields)[position] != (has_old ? (*old_fields)[position] : kNullField))
-      lost_values_[changes_.columns[position].name] += static_cast<int64_t>(change.count);
+      values_of_dropped_columns_[changes_.columns[position].name] += static_cast<int64_t>(change.count);
   }
 
   line = std::to_string(change.id);
@@ -215,11 +217,8 @@ Status StagedTable::lock_again(int64_t expected_rows) {
 
 Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
   report_progress("decide", "comparing with " + layout_.display_name() + " in the target");
-  for (const auto& [column, count] : lost_values_) {
-    const TableConflict conflict{
-        .kind = "column_dropped_in_target", .count = count, .only_choice = Choice::kTarget, .column = column};
-    HELIUM_TRY(log.add_conflict(layout_, conflict, outcome_));
-  }
+  for (const auto& [column, count] : values_of_dropped_columns_)
+    HELIUM_TRY(log.add_column_dropped_in_target(layout_, column, count, outcome_));
   if (!layout_.has_key) return decide_rows_without_key(log);
   if (has_repeated_key_) {
     problems.push_back({.kind = "other_key",

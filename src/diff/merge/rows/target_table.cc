@@ -121,7 +121,8 @@ Result<std::optional<TableLayout>> read_layout(Session& session, const DiffTable
                     .schema = names.schema,
                     .name = names.name,
                     .is_partitioned = found[0].boolean(2),
-                    .has_key = !changes.key.empty()};
+                    .has_key = !changes.key.empty(),
+                    .replaced_columns = names.replaced_columns};
   const bool is_created = before_script && !before_script->contains(table.oid);
 
   std::map<std::string, size_t> positions;  // by the name in the target
