@@ -48,6 +48,16 @@ void send_cancel_request(PGconn* connection) {
   ::close(finished[0]);
 }
 
+// libpq has no SQLSTATE for a failed login. The texts are those of PostgreSQL 18, in postinit.c and miscinit.c.
+Error explain_failed_login(Error error) {
+  if (error.message.contains("permission denied for database") ||
+      error.message.contains("is not permitted to log in")) {
+    error.code = ErrorCode::kInvalid;
+    error.hint = "Give the role the attribute LOGIN, and the privilege CONNECT on the database.";
+  }
+  return error;
+}
+
 }  // namespace
 
 const std::string& Row::text(size_t column) const {
@@ -92,7 +102,7 @@ Result<std::unique_ptr<Session>> Session::connect(const nlohmann::json& paramete
   PQsetNoticeProcessor(connection, [](void*, const char*) {}, nullptr);
   const auto deadline = std::chrono::steady_clock::now() + kConnectTimeout;
   for (auto state = PGRES_POLLING_WRITING; state != PGRES_POLLING_OK;) {
-    if (state == PGRES_POLLING_FAILED) return session->lost_connection();
+    if (state == PGRES_POLLING_FAILED) return fail(explain_failed_login(session->lost_connection().error()));
     HELIUM_TRY(check_canceled());
     if (std::chrono::steady_clock::now() > deadline) {
       return fail(ErrorCode::kUnavailable, "connect to PostgreSQL: the server does not respond");

@@ -57,7 +57,8 @@ class Session {
   static constexpr size_t kMaxResultBytes = 256 << 20;  // for query()
 
   // Connects. `parameters` is an object of libpq's keywords, such as host, port, dbname, user, password, options and
-  // sslmode, with strings or numbers as values, or it is one connection string.
+  // sslmode, with strings or numbers as values, or it is one connection string. The error is kInvalid if the role
+  // may not log in or connect to the database.
   static Result<std::unique_ptr<Session>> connect(const nlohmann::json& parameters);
   // Makes every later connect() of this process fail with kInvalid if the role is a superuser or can become one. The
   // tenant's triggers, defaults and constraints would otherwise run with those rights.

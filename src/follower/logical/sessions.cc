@@ -7,7 +7,9 @@ namespace helium::follower::logical {
 Result<SessionPointer> open_session(const Parameters& parameters) {
   nlohmann::json object;
   for (const auto& [name, value] : parameters) object[name] = value;
-  HELIUM_ASSIGN(SessionPointer session, Session::connect(object));
+  Result<SessionPointer> connected = Session::connect(object);
+  if (!connected) connected.error().code = ErrorCode::kUnavailable;  // The role may get the right to connect later.
+  HELIUM_ASSIGN(SessionPointer session, std::move(connected));
   HELIUM_TRY(session->execute(
       "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed'"));
   return session;
