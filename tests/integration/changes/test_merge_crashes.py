@@ -173,6 +173,30 @@ def test_the_row_of_a_merge_with_an_unknown_outcome_is_also_found_in_a_source(ap
 
 
 @LONG
+def test_a_child_of_the_target_cannot_change_the_pairs_of_a_merge_with_an_unknown_outcome(api):
+    source, target = branches_with_two_new_columns(api)
+    merge_with_unknown_outcome(source, target)
+    child = target.child()
+    assert child.sql("""WITH forged AS (UPDATE helium.merges SET identities = replace(identities, ':3"', ':2"')
+                        WHERE identities LIKE '%:3"%' RETURNING 1) SELECT count(*) FROM forged""") == 1
+    source.sql("INSERT INTO product VALUES (1, 80)")
+    for branch in (child, target):
+        merge_all(source, branch)
+        assert rows(branch, "SELECT stock, gross FROM product") == [(None, 80)]
+
+
+@LONG
+def test_a_request_can_be_closed_if_its_role_may_no_longer_connect_for_the_verification(api):
+    source, target = branches_with_two_new_columns(api)
+    request = open_merge(source, target).expect("ready")
+    revoke = "REVOKE CONNECT ON DATABASE neondb FROM PUBLIC, neondb_owner"
+    with contextlib.closing(target.connect()) as owner:
+        with control_dies(api.cluster, "merge_dies_at", "after commit", lambda: owner.execute(revoke)):
+            request.post("merge", wait=False)
+        request.post("close").expect("closed", "can no longer tell")
+
+
+@LONG
 def test_a_merge_is_refused_until_the_one_with_its_base_is_verified(api):
     source, target = branches_with_two_new_columns(api)
     request = merge_without_verification(source, target, schema_only=True)
