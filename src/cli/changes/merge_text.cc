@@ -160,7 +160,7 @@ std::string format_conflict(const json& request, const json& conflict) {
                                                 : explain_undo_conflict_kind(field_text(conflict, "kind")));
   if (!is_of_row && !conflicting.empty()) text += "\n  column: " + terminal_text(conflicting[0].get<std::string>());
   if (conflict.at("kind") == "column_dropped_in_target" && conflict.at("choices").size() > 1)
-    text += "\n  The target has a new column with this name. The choice source writes the values to it.";
+    text += "\n  The target has a new column with this name and type. The choice source writes the values to it.";
   const bool is_merge = request.at("kind") == "merge";
   const std::pair<const char*, std::string> sides[] = {
       {"base", ""},

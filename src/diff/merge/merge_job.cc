@@ -24,6 +24,7 @@
 #include "diff/merge/risks/missed_rows.h"
 #include "diff/merge/risks/partial_effects.h"
 #include "diff/merge/risks/table_trees.h"
+#include "diff/merge/risks/tables_created_again.h"
 #include "diff/merge/risks/unlogged_tables.h"
 #include "diff/merge/risks/unmerged_changes.h"
 #include "diff/merge/rows/conflict_log.h"
@@ -352,6 +353,7 @@ Status MergeAttempt::check_changes() {
       (!input_.merges_rows || !summary_.table_filters.empty()))
     outcome_.partial_effects = list_partial_effects(input_, summary_, *schema_, moves_);
   check_repeated_rows(input_, outcome_);
+  check_tables_created_again(input_, *schema_, outcome_);
   check_unlogged_tables(input_, summary_, *schema_, outcome_);
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
   if (input_.bug != MergeBug::kIgnoresDataMoves)
@@ -555,9 +557,9 @@ Status MergeAttempt::check_schema() {
   const bool has_scripts = outcome_.scripts != Scripts();
   HELIUM_ASSIGN(const schema::Catalog result,
                 has_scripts ? schema::read_catalog(session_) : Result<schema::Catalog>(schema_->target().b));
-  outcome_.identities = schema_->identities(
-      result,
-      {.is_target_base = input_.is_target_base, .only_migrates = !input_.migration.empty() && !input_.merges_rows});
+  outcome_.identities = schema_->identities(result, {.is_target_base = input_.is_target_base,
+                                                     .only_migrates = !input_.migration.empty() && !input_.merges_rows,
+                                                     .accepted_tables = find_accepted_tables(*schema_, outcome_)});
   if (has_scripts || schema_->needs_check()) {
     report_progress("check", "checking the schema");
     add_schema_problems(schema_->check(result, outcome_.scripts.before + "\n" + outcome_.scripts.after),

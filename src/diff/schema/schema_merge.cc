@@ -493,22 +493,24 @@ RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId 
 bool SchemaMerge::is_dropped_in_target(ObjectId id) const {
   const ObjectId base = source_.matching.to_a[id];
   return source_.b[id].kind == Kind::kColumn && !source_.b[id].has("generated") && base != kNone &&
-         target_.matching.to_b[base] == kNone && !paired_replacements_.contains(id);
+         target_.matching.to_b[base] == kNone;
 }
 
 bool SchemaMerge::is_replaced_in_target(ObjectId id) const {
-  return paired_replacements_.contains(id) ||
-         (is_dropped_in_target(id) && from_source_[id] != kNone && !merged_.b[from_source_[id]].has("generated"));
+  if (!is_dropped_in_target(id) || from_source_[id] == kNone) return false;
+  const Object& replacement = merged_.b[from_source_[id]];
+  return !replacement.has("generated") && replacement.get("type") == source_.b[id].get("type");
 }
 
-void SchemaMerge::pair_replaced_columns(const std::function<bool(const std::string&, const std::string&)>& is_chosen) {
+void SchemaMerge::pair_replaced_columns(
+    const std::function<bool(const std::string&, const std::string&, int32_t)>& is_chosen) {
   const Catalog& merged = merged_.b;
   for (ObjectId id = 0; id < source_.b.size(); ++id) {
     if (!is_replaced_in_target(id)) continue;
-    for (ObjectId table = merged[from_source_[id]].parent; table != kNone; table = merged[table].link) {
-      if (is_chosen(schema_name(merged, table) + "." + merged[table].name, source_.b[id].name))
-        paired_replacements_.insert(id);
-    }
+    const Object& column = merged[from_source_[id]];
+    if (is_chosen(schema_name(merged, column.parent) + "." + merged[column.parent].name, source_.b[id].name,
+                  column.number))
+      paired_replacements_.insert(id);
   }
 }
 
@@ -518,9 +520,10 @@ std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) 
   const Catalog& merged = merged_.b;
   TargetRelation relation{.schema = schema_name(merged, from_source_[id]), .name = merged[from_source_[id]].name};
   for (const ObjectId column : source_parts_[id]) {
-    if (is_replaced_in_target(column)) relation.replaced_columns.insert(source_.b[column].name);
-    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone || is_dropped_in_target(column))
-      continue;
+    if (source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone) continue;
+    if (is_replaced_in_target(column))
+      relation.replaced_columns[source_.b[column].name] = merged[from_source_[column]].number;
+    if (is_dropped_in_target(column) && !paired_replacements_.contains(column)) continue;
     const ObjectId base = source_.matching.to_a[column];
     relation.columns[source_.b[column].name] = {
         .name = merged[from_source_[column]].name,

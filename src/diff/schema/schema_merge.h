@@ -34,14 +34,16 @@ struct TargetColumn {
 struct TargetRelation {
   std::string schema, name;
   std::map<std::string, TargetColumn> columns;  // By the name in the source. Those that the target dropped are absent.
-  // The names in the source of the columns that the target has dropped and added again. They are in `columns` only
-  // after SchemaMerge::pair_replaced_columns().
-  std::set<std::string> replaced_columns{};
+  // The columns that the target has dropped and added again with the same type. This maps their names in the source to
+  // their new numbers. They are in `columns` only after SchemaMerge::pair_replaced_columns().
+  std::map<std::string, int32_t> replaced_columns{};
 };
 
 struct IdentityOptions {
   bool is_target_base = false;  // The target is a copy of the base.
   bool only_migrates = false;   // The merge runs a user's migration, and takes nothing else from the source.
+  // The tables that the target has created again, and that the user lets the merge pair anyway.
+  std::set<ObjectId> accepted_tables{};
 };
 
 class SchemaMerge {
@@ -60,9 +62,9 @@ class SchemaMerge {
   Migration migration(const MigrationOptions& options = {}) const;
 
   // Decides for each column that the target has dropped and added again whether the new one takes the source's values.
-  // `is_chosen` gets the table's "schema.name" in the merged schema, and the column's name in the source. The choice
-  // for a partitioned table also applies to its partitions.
-  void pair_replaced_columns(const std::function<bool(const std::string& table, const std::string& column)>& is_chosen);
+  // `is_chosen` gets the table's "schema.name" in the merged schema, and an entry of TargetRelation::replaced_columns.
+  void pair_replaced_columns(
+      const std::function<bool(const std::string& table, const std::string& column, int32_t number)>& is_chosen);
 
   // Takes the OID in the source. Returns nothing if the target has dropped the relation, or if it is not in the
   // catalog, as is the case for a member of an extension.
@@ -75,7 +77,7 @@ class SchemaMerge {
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
 
   // `migrated` is as in check(). A table that was created again gets no identity until a merge has taken it to the
-  // other side. Later merges then still see that only its name is the same.
+  // other side or has accepted it. Later merges then still see that only its name is the same.
   MergedIdentities identities(const Catalog& migrated, const IdentityOptions& options = {}) const;
 
   const Selection& selection() const { return selection_; }  // in the base and in the source
@@ -92,9 +94,9 @@ class SchemaMerge {
   class Builder;
   Comparison compare_with_merged(const Catalog& migrated) const;
   // Returns true if this object of the source is a column that the target has dropped. A new column with the
-  // same name is another one, whose values may mean something else, unless pair_replaced_columns() has paired them.
+  // same name is another one, whose values may mean something else.
   bool is_dropped_in_target(ObjectId id) const;
-  // Returns true if the target has dropped this column of the source, and has a new one with its name.
+  // Returns true if the target has dropped this column of the source, and has a new one with its name and type.
   bool is_replaced_in_target(ObjectId id) const;
   RenamedLabels find_renamed_labels(const Catalog& catalog, ObjectId column) const;
   void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;

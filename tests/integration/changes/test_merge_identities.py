@@ -139,7 +139,9 @@ def expect_stop_for_item(source, target, **choices):
 
 
 @LONG
-@pytest.mark.parametrize("change", ["INSERT INTO item VALUES (1, 80)", "ALTER TABLE item RENAME price TO cost"], ids=["rows", "column"])
+@pytest.mark.parametrize("change", ["INSERT INTO item VALUES (1, 80)", "ALTER TABLE item RENAME price TO cost", "ALTER TABLE item DROP price",
+                                    "CREATE VIEW prices AS SELECT price FROM item", "CREATE UNIQUE INDEX ON item (price)"],
+                         ids=["rows", "rename", "drop", "view", "index"])
 def test_a_change_of_a_table_that_a_third_branch_has_created_again_stops_the_merge(main, change):
     dev, staging = main.child(), main.child()
     dev.sql(CREATE_ITEM)
@@ -152,7 +154,7 @@ def test_a_change_of_a_table_that_a_third_branch_has_created_again_stops_the_mer
 
 
 @LONG
-def test_a_table_that_the_target_has_created_again_stops_merges_until_the_source_has_it_too(main):
+def test_a_table_that_the_target_has_created_again_stops_merges_until_one_accepts_it(main):
     main.sql(CREATE_ITEM)
     dev = main.child()
     main.sql(f"DROP TABLE item; {CREATE_ITEM}")
@@ -161,7 +163,6 @@ def test_a_table_that_the_target_has_created_again_stops_merges_until_the_source
     dev.sql("INSERT INTO item VALUES (1, 80)")
     expect_stop_for_item(dev, main)
     merge_all(dev, main, accept=["missed_rows"])
-    merge_all(main, dev)
     main.sql(RENAME_PRICE)
     dev.sql("INSERT INTO item VALUES (2, 90)")
     merge_all(dev, main)
@@ -181,6 +182,23 @@ def test_a_partial_merge_does_not_hide_that_the_source_has_created_a_table_again
     expect_stop_for_item(dev, main)
 
 
+def choose_source(request):
+    resolutions = [{"conflict_id": each["id"], "choice": "source"} for each in request.conflicts()["conflicts"]]
+    return request.patch(resolutions=resolutions).expect("ready")
+
+
+@LONG
+@pytest.mark.parametrize("written", ["item", "kid"])
+def test_a_choice_for_an_inherited_column_does_not_block_the_merge_in_the_other_direction(main, written):
+    main.sql(f"{CREATE_ITEM}; CREATE TABLE kid (PRIMARY KEY (id)) INHERITS (item)")
+    dev = main.child()
+    main.sql("ALTER TABLE item DROP price; ALTER TABLE item ADD price int")
+    dev.sql(f"INSERT INTO {written} VALUES (1, 80)")
+    choose_source(open_merge(dev, main).expect("conflicts")).post("merge").expect("merged")
+    merge_all(main, dev)
+    assert rows(dev, "TABLE item") == rows(main, "TABLE item") == [(1, 80)]
+
+
 @LONG
 def test_values_go_to_the_new_column_of_an_undo_only_by_the_choice_for_that_conflict(main):
     dev = main.child()
@@ -192,7 +210,7 @@ def test_values_go_to_the_new_column_of_an_undo_only_by_the_choice_for_that_conf
     request = open_merge(dev, main, resolve_all="source").expect("conflicts")
     [conflict] = request.conflicts()["conflicts"]
     assert (conflict["kind"], conflict["choices"]) == ("column_dropped_in_target", ["source", "target"])
-    request.patch(resolutions=[{"conflict_id": conflict["id"], "choice": "source"}]).expect("ready").post("merge").expect("merged")
+    choose_source(request).post("merge").expect("merged")
     dev.sql("INSERT INTO product VALUES (2, 90)")
     merge_all(dev, main)
     assert rows(main, "TABLE product ORDER BY id") == [(1, 80), (2, 90)]

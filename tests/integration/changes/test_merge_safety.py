@@ -346,6 +346,18 @@ def test_a_resolution_can_write_the_values_of_a_dropped_column_to_the_new_one_wi
     assert f.target.sql("TABLE product ORDER BY id") == [(1, 11), (2, None), (3, 33)]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("change, choices", [("RENAME price TO net; ALTER TABLE product ADD price int", ["source", "target"]),
+                                             ("ALTER price TYPE smallint", ["target"])], ids=["other column", "other type"])
+def test_the_choice_of_a_new_column_ends_if_the_target_changes_that_column(fork, change, choices):
+    f = fork("CREATE TABLE product (id int PRIMARY KEY, price int)")
+    f.change("INSERT INTO product VALUES (1, 80)", "ALTER TABLE product DROP price, ADD price int").blocked("conflicts")
+    resolutions = [resolve(each, "source") for each in f.report()]
+    f.target.sql(f"ALTER TABLE product {change}")
+    f.blocked("conflicts", resolutions=resolutions, accept=["missed_rows"])
+    assert [(each["stale"], each["choices"]) for each in f.report()] == [(True, choices)]
+
+
 @pytest.mark.parametrize("is_in_source", [False, True], ids=["target", "source"])
 def test_a_table_that_one_side_has_created_again_stops_the_rows_of_the_other(fork, is_in_source):
     table = "CREATE TABLE item (id int PRIMARY KEY, price int);"

@@ -84,8 +84,12 @@ MigrationSigns find_migration_signs(const schema::Comparison& comparison, const 
   return std::move(finder.signs);
 }
 
+std::string describe_table_created_again(const schema::Catalog& side, ObjectId table) {
+  return "created " + side.describe(table) + " again";
+}
+
 std::string describe_conversion(const schema::Catalog& side, ObjectId column) {
-  return schema::is_created_again(side, column) ? "created " + side.describe(side[column].parent) + " again"
+  return schema::is_created_again(side, column) ? describe_table_created_again(side, side[column].parent)
                                                 : "converted " + side.describe(column);
 }
 

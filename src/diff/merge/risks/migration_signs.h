@@ -44,7 +44,9 @@ struct SharedChanges {
 MigrationSigns find_migration_signs(const schema::Comparison& comparison, const SharedChanges& shared,
                                     const schema::Selection* selection = nullptr);
 
-// Takes a column of the later schema, and returns "converted column public.t.c" or "created table public.t again".
+// Takes a table of the later schema, and returns "created table public.t again".
+std::string describe_table_created_again(const schema::Catalog& side, schema::ObjectId table);
+// Takes a column, and returns "converted column public.t.c", or the text above if its table was created again.
 std::string describe_conversion(const schema::Catalog& side, schema::ObjectId column);
 
 // Returns a change that both sides have made, like "created table public.t", or an empty string.

@@ -103,13 +103,19 @@ Status ConflictLog::add_column_dropped_in_target(const TableLayout& table, const
                          .count = count,
                          .column = column,
                          .allows_default = input_->default_choice == Choice::kTarget};
-  if (!table.replaced_columns.contains(column)) conflict.only_choice = Choice::kTarget;
+  if (const auto replaced = table.replaced_columns.find(column); replaced != table.replaced_columns.end()) {
+    conflict.fingerprint = std::to_string(replaced->second);
+  } else {
+    conflict.only_choice = Choice::kTarget;
+  }
   HELIUM_TRY(add_conflict(table, conflict, counts));
   return {};
 }
 
-bool ConflictLog::writes_to_new_column(const std::string& table_name, const std::string& column) const {
-  const TableConflict conflict{.kind = kColumnDroppedInTarget, .column = column};
+bool ConflictLog::writes_to_new_column(const std::string& table_name, const std::string& column,
+                                       int32_t new_number) const {
+  const TableConflict conflict{
+      .kind = kColumnDroppedInTarget, .fingerprint = std::to_string(new_number), .column = column};
   const auto given = input_->resolutions.find(id_of(conflict, table_name));
   return given != input_->resolutions.end() && given->second.version == version_of(conflict) &&
          given->second.choice == Choice::kSource;

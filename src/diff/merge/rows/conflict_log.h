@@ -47,11 +47,11 @@ class ConflictLog {
   Result<std::optional<Resolution>> add_conflict(const TableLayout& table, const TableConflict& conflict,
                                                  TableOutcome& counts);
   // `count` is the number of rows in which the source has written to the column. If the target has a new column with
-  // that name, the choice "source" writes them there. The default choice never does that.
+  // that name and type, the choice "source" writes them there. The default choice never does that.
   Status add_column_dropped_in_target(const TableLayout& table, const std::string& column, int64_t count,
                                       TableOutcome& counts);
   // Returns true if that conflict has the resolution "source". The merge must know that before it stages the table.
-  bool writes_to_new_column(const std::string& table_name, const std::string& column) const;
+  bool writes_to_new_column(const std::string& table_name, const std::string& column, int32_t new_number) const;
 
   Status add_equal_change(const TableLayout& table, const RowVersions& row, const Verdict& verdict,
                           TableOutcome& counts);

@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -64,7 +63,7 @@ struct TableLayout {
   std::map<size_t, std::pair<schema::RenamedLabels, schema::RenamedLabels>> labels;
   // The positions there of the columns that the second script converts from text to a number with a fixed scale.
   std::vector<size_t> padded_later;
-  std::set<std::string> replaced_columns;  // as in schema::TargetRelation
+  std::map<std::string, int32_t> replaced_columns;  // as in schema::TargetRelation
 
   std::string display_name() const { return schema + "." + name; }
 };
