@@ -64,7 +64,15 @@ def check_access(cluster, manifest, project):
     assert cluster.helium("ca") == manifest["ca"]
 
 
-def check_cluster(cluster, saved):
+def check_merges(cluster, manifest):
+    """The open request writes one new row, and to the renamed column, only if the record of the earlier merge is intact."""
+    for action in ["update"], ["apply", "--yes"]:
+        cluster.helium("merge-request", *action, manifest["merge_requests"]["ready"], "--project", "shop")
+    with connect(cluster, manifest["branches"]["child"]) as session:
+        assert session.execute("SELECT number, n FROM note ORDER BY 1").fetchall() == [(1, None), (2, None)]
+
+
+def check_cluster(cluster, saved, with_merges=True):
     manifest = json.loads((saved / "manifest.json").read_text())
     api, project, main = Api(cluster, manifest["api_keys"]["owner"]), f"/projects/{manifest['project']}", manifest["branches"]["main"]
     check_access(cluster, manifest, project)
@@ -72,6 +80,10 @@ def check_cluster(cluster, saved):
     for branch in manifest["branches"].values():
         with connect(cluster, branch) as session:
             assert_rows(session, *branch["rows"])
+    for status, request_id in manifest["merge_requests"].items():
+        assert api("GET", f"{project}/merge_requests/{request_id}")["merge_request"]["status"] == status
+    if with_merges:
+        check_merges(cluster, manifest)
 
     # New WAL and layers join the old ones, and garbage collection must leave the history alone.
     first, last = main["rows"]
@@ -94,10 +106,10 @@ def check_cluster(cluster, saved):
 
 
 @pytest.mark.parametrize("release, years", CASES)
-def test_the_directory_starts(saved, make_cluster_of):
+def test_the_directory_starts(saved, make_cluster_of, request):
     cluster = make_cluster_of(SavedCluster, saved.name, start=False, first_port=FIRST_PORT)
     cluster.helium("start")
-    check_cluster(cluster, saved)
+    check_cluster(cluster, saved, with_merges=bool(request.node.get_closest_marker("long")))
 
 
 @pytest.mark.long
