@@ -66,6 +66,7 @@ Status verify_rows_and_complete_records(jobs::Job& job, state::Cluster& cluster,
   remove_forged_rows(*tenant, records, head);
   for (const MergeRecord& each : records) {
     if (each.outcome != MergeOutcome::kUnknown || !head.contained.contains(each.request_id)) continue;
+    HELIUM_ASSIGN(tenant, find_project(cluster, job.tenant()));  // Completing a record may reload the projects.
     const state::TimelineConfig* timeline = tenant->find_timeline(head.state.timeline);
     if (timeline == nullptr) return fail(kObjectNotFound, "the branch was deleted");
     const bool is_target = timeline->id == each.target_timeline || timeline->branch.id == each.target_branch_id;

@@ -83,8 +83,8 @@ class StagedTable {
   TableOutcome outcome_;
   std::vector<bool> is_updated_;
   std::vector<size_t> dropped_positions_;  // in DiffTable::columns
-  std::map<std::string, int64_t>
-      values_of_dropped_columns_;  // how many values the source wrote to each of those columns
+  // How many values the source wrote to each of those columns.
+  std::map<std::string, int64_t> values_of_dropped_columns_;
   int64_t locked_rows_ = 0, missing_rows_ = 0, first_missing_id_ = 0;
   size_t longest_line_bytes_ = 1;
   bool has_repeated_key_ = false, has_replaced_rows_ = false;
