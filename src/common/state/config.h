@@ -100,6 +100,13 @@ struct PendingCreation {
   friend bool operator==(const PendingCreation&, const PendingCreation&) = default;
 };
 
+// A timeline that another one descends from.
+struct Ancestor {
+  TimelineId id;
+  Lsn branch_lsn;  // The start of its child on the way to that descendant.
+  friend bool operator==(const Ancestor&, const Ancestor&) = default;
+};
+
 struct TimelineConfig {
   TimelineId id;
   std::string branch_name;
@@ -125,6 +132,8 @@ struct TimelineConfig {
   // `first_copy_lsn` on. The follower was its only writer up to `cutover_lsn`.
   std::optional<Lsn> first_copy_lsn{}, cutover_lsn{};
   Lsn logically_followed_until() const { return first_copy_lsn ? cutover_lsn.value_or(Lsn::max()) : Lsn(); }
+  // The ancestors whose history a promotion has copied into this timeline, nearest first. They may no longer exist.
+  std::vector<Ancestor> former_ancestors{};
   std::string unknown_columns{};  // The stored fields that a later release has added. They are written back unchanged.
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 

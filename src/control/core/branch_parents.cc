@@ -74,6 +74,21 @@ std::vector<const state::TimelineConfig*> listed_children(const state::TenantCon
   return children;
 }
 
+std::vector<state::Ancestor> ancestors_of(const state::TenantConfig& tenant, const TimelineId& id) {
+  const state::TimelineConfig* timeline = tenant.find_timeline(id);
+  if (timeline == nullptr) {
+    for (const state::TimelineConfig& each : tenant.timelines) {
+      const auto found = std::ranges::find(each.former_ancestors, id, &state::Ancestor::id);
+      if (found != each.former_ancestors.end()) return {found + 1, each.former_ancestors.end()};
+    }
+  }
+  std::vector<state::Ancestor> ancestors;
+  for (; timeline != nullptr && timeline->ancestor_id; timeline = tenant.find_timeline(*timeline->ancestor_id))
+    ancestors.push_back({*timeline->ancestor_id, timeline->start_lsn});
+  if (timeline != nullptr) ancestors.append_range(timeline->former_ancestors);
+  return ancestors;
+}
+
 void swap_names_keeping_parents(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
                                 state::TimelineConfig& new_timeline) {
   const std::string name = old_timeline.branch_name, backup_name = new_timeline.branch_name;

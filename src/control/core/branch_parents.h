@@ -19,6 +19,10 @@ std::string parent_name_of(const state::TenantConfig& tenant, const state::Timel
 std::vector<const state::TimelineConfig*> listed_children(const state::TenantConfig& tenant,
                                                           const state::TimelineConfig& timeline);
 
+// Returns the ancestors in storage, nearest first, followed by those that promotions have replaced. The timeline may
+// itself be one of those, and need not exist then.
+std::vector<state::Ancestor> ancestors_of(const state::TenantConfig& tenant, const TimelineId& id);
+
 // Exchanges the names of two timelines, such that the branch of `old_timeline` keeps its parent and its children.
 void swap_names_keeping_parents(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
                                 state::TimelineConfig& new_timeline);

@@ -341,6 +341,8 @@ Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation
 }
 
 void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, const std::set<std::string>& children) {
+  if (state::TimelineConfig* root = tenant.find_timeline(promoted))
+    root->former_ancestors = ancestors_of(tenant, promoted);
   for (state::TimelineConfig& each : tenant.timelines.change_all()) {
     if (each.id != promoted && (each.ancestor_id == promoted || !children.contains(to_string(each.id)))) continue;
     // Record the original parent before ancestor_id changes, so that `timeline reset` still resets to that parent.

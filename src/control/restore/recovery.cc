@@ -24,6 +24,7 @@ state::TimelineConfig& add_successor(state::TenantConfig& tenant, const Recovery
   state::TimelineConfig successor = old;
   successor.id = recovery.successor_id();
   successor.ancestor_id = recovery.end_timeline;
+  successor.former_ancestors.clear();
   successor.start_lsn = recovery.end_lsn;
   if (successor.cutover_lsn) successor.cutover_lsn = std::min(*successor.cutover_lsn, recovery.end_lsn);
   old.branch = {.id = state::history_id(successor.id),

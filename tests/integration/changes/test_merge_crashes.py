@@ -227,6 +227,35 @@ def test_a_merge_is_not_repeated_after_a_restore_has_hidden_it_from_the_verifica
     assert rows(target, EVENTS) == [(1,)]
 
 
+def restore_to_its_end(branch):
+    """Returns the backup."""
+    lsn = branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    branch.api("POST", branch.path + "/restore", {"source_branch_id": branch.id, "source_lsn": lsn, "preserve_under_name": "old"})
+    return next(each for each in branch.api("GET", branch.project + "/branches")["branches"] if each["name"] == "old")
+
+
+@LONG
+def test_a_merge_is_not_repeated_after_the_backup_of_its_restored_target_was_purged(api):
+    """The purge first promotes the restored branch, which changes the ancestors of all branches."""
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source = target.child()
+    source.sql("INSERT INTO event VALUES (1)")
+    merge_all(source, target)
+    backup = f"{target.project}/branches/{restore_to_its_end(target)['id']}"
+    api("DELETE", backup)
+    api.cluster.configure(recovery_seconds=0)
+    try:
+        wait_until(lambda: not api("GET", target.project + "/branches?include_deleted=true")["branches"][2:], 180, "the purge")
+    finally:
+        api.cluster.configure(recovery_seconds=604800)
+    api.cluster.kill("control")
+    api.cluster.start()
+    source.sql("INSERT INTO event VALUES (2)")
+    merge_all(source, target)
+    assert rows(target, EVENTS) == [(1,), (2,)]
+
+
 def find_child(pid, program):
     for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(OSError):  # Threads and other children come and go.

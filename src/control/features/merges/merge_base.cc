@@ -6,20 +6,17 @@
 #include <ranges>
 #include <tuple>
 
+#include "control/core/branch_parents.h"
+
 namespace helium::merges {
 namespace {
 
-// A promotion gives timelines other ancestors, so only the deleted part of a stored lineage is taken as it is.
-Lineage current_lineage(const state::TenantConfig& tenant, const Lineage& stored) {
-  Lineage lineage;
-  for (const jobs::State& each : stored) {
-    if (tenant.find_timeline(each.timeline) != nullptr) {
-      std::ranges::copy(lineage_of(tenant, each), std::back_inserter(lineage));
-      break;
-    }
-    lineage.push_back(each);
-  }
-  return lineage;
+// Returns true if the timeline will stay, or if a promoted one that will stay has a part of its history.
+bool is_history_kept(const state::TenantConfig& tenant, const TimelineId& id) {
+  return std::ranges::any_of(tenant.timelines, [&](const state::TimelineConfig& each) {
+    return !each.branch.is_purging &&
+           (each.id == id || std::ranges::contains(each.former_ancestors, id, &state::Ancestor::id));
+  });
 }
 
 const state::TimelineConfig* find_snapshot(const state::TenantConfig& tenant, const MergeRecord& record) {
@@ -115,15 +112,23 @@ MergeBase common_state(const TimelineId& timeline, const Ancestry::Reach& a, con
   return base;
 }
 
-// A timeline retains its start, so this names the state by one that starts there, if there is one.
+// Returns another name of a state if that is more likely to be retained. A timeline retains its start, and a promoted
+// timeline outlives its former ancestors.
 jobs::State retained_name(const state::TenantConfig& tenant, const jobs::State& state, const TimelineId& preferred) {
+  const auto has_state = [&](const state::TimelineConfig& each) {
+    return !each.creation && !each.branch.deleted && lineage_of(tenant, {tenant.id, each.id, state.lsn})[0] == state;
+  };
   const auto starts_there = [&](const state::TimelineConfig& each) {
-    return each.start_lsn == state.lsn && !each.creation && !each.branch.deleted &&
-           lineage_of(tenant, {tenant.id, each.id, each.start_lsn})[0] == state;
+    return each.ancestor_id && each.start_lsn == state.lsn && has_state(each);
   };
   const state::TimelineConfig* found = tenant.find_timeline(preferred);
   if (found != nullptr && starts_there(*found)) return {tenant.id, preferred, state.lsn};
-  const auto any = std::ranges::find_if(tenant.timelines, starts_there);
+  auto any = std::ranges::find_if(tenant.timelines, starts_there);
+  if (any == tenant.timelines.end()) {
+    any = std::ranges::find_if(tenant.timelines, [&](const state::TimelineConfig& each) {
+      return !each.former_ancestors.empty() && has_state(each);
+    });
+  }
   return any == tenant.timelines.end() ? state : jobs::State{tenant.id, any->id, state.lsn};
 }
 
@@ -203,8 +208,7 @@ bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<
              std::ranges::count(other.origin.empty() ? other.merged : other.origin, each.timeline,
                                 &jobs::State::timeline) > 0;
     };
-    const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);
-    return (timeline != nullptr && !timeline->branch.is_purging) || std::ranges::any_of(records, has_timeline);
+    return is_history_kept(tenant, each.timeline) || std::ranges::any_of(records, has_timeline);
   });
 }
 
@@ -228,13 +232,11 @@ void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<Mer
 
 Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
   Lineage lineage;
-  for (const state::TimelineConfig* timeline = tenant.find_timeline(state.timeline); timeline != nullptr;
-       timeline = timeline->ancestor_id ? tenant.find_timeline(*timeline->ancestor_id) : nullptr) {
-    if (state.lsn > timeline->start_lsn || !timeline->ancestor_id)
-      lineage.push_back({tenant.id, timeline->id, state.lsn});
-    state.lsn = std::min(state.lsn, timeline->start_lsn);
+  for (const state::Ancestor& each : control::ancestors_of(tenant, state.timeline)) {
+    if (state.lsn > each.branch_lsn) lineage.push_back(state);
+    state = {tenant.id, each.id, std::min(state.lsn, each.branch_lsn)};
   }
-  if (lineage.empty()) lineage.push_back(state);
+  lineage.push_back(state);
   return lineage;
 }
 
@@ -243,10 +245,8 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
   for (Head* head : {&source, &target}) remove_forged_rows(tenant, stored, *head);
   RecordsById records;
   for (MergeRecord record : stored) {
-    const state::TimelineConfig* snapshot = find_snapshot(tenant, record);
-    record.merged = snapshot != nullptr ? lineage_of(tenant, {tenant.id, snapshot->id, snapshot->start_lsn})
-                                        : current_lineage(tenant, record.merged);
-    record.origin = current_lineage(tenant, record.origin);
+    if (const state::TimelineConfig* snapshot = find_snapshot(tenant, record))
+      record.merged = lineage_of(tenant, {tenant.id, snapshot->id, snapshot->start_lsn});
     records.emplace(std::string(record.request_id), std::move(record));
   }
   const Lineage source_lineage = lineage_of(tenant, source.state), target_lineage = lineage_of(tenant, target.state);
@@ -326,9 +326,8 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
     // A merge that may not have committed must not displace one that has.
     auto& [committed, unknown] = counts[{each.source_branch_id, each.target_branch_id, each.database}];
     const size_t position = each.outcome == MergeOutcome::kCommitted ? committed++ : committed + unknown++;
-    const state::TimelineConfig* timeline = tenant.find_timeline(each.target_timeline);
     const bool is_contained = !is_branch_gone(tenant, each.target_branch_id) || passed_on.contains(each.request_id) ||
-                              (timeline != nullptr && !timeline->branch.is_purging);
+                              is_history_kept(tenant, each.target_timeline);
     if (position >= kRecordsPerPair || !is_contained || !matters.contains(each.request_id)) {
       retention.obsolete_records.push_back(each.request_id);
       continue;

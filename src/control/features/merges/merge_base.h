@@ -27,7 +27,8 @@ namespace helium::merges {
 inline constexpr size_t kSnapshotsPerPair = 3, kRecordsPerPair = 100;
 
 // A state, followed by the last state that it has of each ancestor of its timeline. A timeline that adds nothing to its
-// ancestor is left out, so equal states have equal lineages.
+// ancestor is left out, so equal states have equal lineages. A promotion changes no lineage, so its timelines may no
+// longer exist.
 using Lineage = std::vector<jobs::State>;
 Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state);
 

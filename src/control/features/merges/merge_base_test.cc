@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "control/core/branch_rules.h"
+
 namespace helium::merges {
 namespace {
 
@@ -11,7 +13,7 @@ class MergeGraph : public testing::Test {
  protected:
   jobs::State at(TimelineId timeline, uint64_t lsn) const { return {tenant_.id, timeline, Lsn(lsn)}; }
   TimelineId add(std::optional<TimelineId> ancestor, uint64_t lsn) {
-    const TimelineId id{{static_cast<uint8_t>(tenant_.timelines.size() + 1)}};
+    const TimelineId id{{++timeline_count_}};
     tenant_.timelines.push_back({.id = id, .ancestor_id = ancestor, .start_lsn = Lsn(lsn)});
     tenant_.timelines.back().branch.id = to_string(id);
     return id;
@@ -29,6 +31,20 @@ class MergeGraph : public testing::Test {
     record.source_branch_id = to_string(source);
     record.origin = lineage_of(tenant_, at(source, lsn));
   }
+  // Restores a root at `lsn`, promotes the new timeline, and purges the old one. Returns the new timeline.
+  TimelineId restore_and_promote(TimelineId root, uint64_t lsn) {
+    const TimelineId restored = add(root, lsn);
+    std::swap(tenant_.find_timeline(root)->branch.id, tenant_.find_timeline(restored)->branch.id);
+    std::set<std::string> children;
+    for (const state::TimelineConfig& each : tenant_.timelines)
+      if (each.ancestor_id == root) children.insert(to_string(each.id));
+    control::record_promotion(tenant_, restored, children);
+    purge(root);
+    return restored;
+  }
+  void purge(TimelineId id) {
+    tenant_.timelines.erase_if([&](const state::TimelineConfig& each) { return each.id == id; });
+  }
   MergeBases bases(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
     return find_merge_bases(tenant_, records_, {at(source, 1000), in_source}, {at(target, 1000), in_target});
   }
@@ -42,6 +58,7 @@ class MergeGraph : public testing::Test {
 
   state::TenantConfig tenant_;
   std::vector<MergeRecord> records_;
+  uint8_t timeline_count_ = 0;
   const TimelineId main_ = add(std::nullopt, 1), dev_ = add(main_, 100);
 };
 
@@ -151,6 +168,36 @@ TEST_F(MergeGraph, ARestoreOfTheTargetRestoresTheBase) {
   merge("a", dev_, 200, main_);
   merge("b", dev_, 300, main_);
   EXPECT_EQ(base(dev_, {}, add(main_, 250), {"a"}), "a@200");
+}
+
+TEST_F(MergeGraph, PromotionsOfTheTargetKeepItsMerges) {
+  merge("a", dev_, 200, main_);
+  const TimelineId once = restore_and_promote(main_, 300);
+  EXPECT_EQ(base(dev_, {}, once, {"a"}), "a@200");
+  const TimelineId twice = restore_and_promote(once, 400);
+  EXPECT_EQ(base(dev_, {}, twice, {"a"}), "a@200");
+  EXPECT_EQ(base(dev_, {}, add(twice, 250), {"a"}), "a@200");
+  EXPECT_EQ(base(dev_, {}, add(twice, 110), {"a"}), "@100");  // That state is from before the merge.
+}
+
+TEST_F(MergeGraph, ABaseWithoutASnapshotIsFoundOnThePromotedSource) {
+  purge(merge("a", main_, 200, dev_).snapshot);
+  const TimelineId promoted = restore_and_promote(main_, 300);
+  EXPECT_EQ(base(promoted, {}, dev_, {"a"}), "a@200");
+  EXPECT_TRUE(bases(promoted, {}, dev_, {"a"}).lowest[0].state == at(promoted, 200));
+}
+
+TEST_F(MergeGraph, APromotedSourceStillHasThePartThatWasMergedFromIt) {
+  merge_part("a", main_, 200, dev_);
+  EXPECT_EQ(base(restore_and_promote(main_, 300), {}, dev_, {"a"}), "a@110");
+}
+
+TEST_F(MergeGraph, TheRecordOfADeletedBranchStaysWhileAPromotedOneHasItsHistory) {
+  const TimelineId between = add(main_, 200);
+  purge(merge("a", between, 250, dev_).snapshot);
+  purge(between);
+  restore_and_promote(main_, 300);
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
 }
 
 TEST_F(MergeGraph, ARestoredSourceOrItsChildSharesOnlyAPartOfTheMergedHistory) {

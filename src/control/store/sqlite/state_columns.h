@@ -50,10 +50,10 @@ void visit_fields(Tenant& tenant, auto&& visit) {
 
 HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members,
                   confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, first_copy_lsn,
-                  cutover_lsn, (branch_id, branch.id), (label, branch.label), (created_at, branch.created_at),
-                  (updated_at, branch.updated_at), (reset_at, branch.reset_at), (expires_at, branch.expires_at),
-                  (deleted, branch.deleted), (is_purging, branch.is_purging), (is_protected, branch.is_protected),
-                  (is_closed, branch.is_closed), (annotation, branch.annotation),
+                  cutover_lsn, former_ancestors, (branch_id, branch.id), (label, branch.label),
+                  (created_at, branch.created_at), (updated_at, branch.updated_at), (reset_at, branch.reset_at),
+                  (expires_at, branch.expires_at), (deleted, branch.deleted), (is_purging, branch.is_purging),
+                  (is_protected, branch.is_protected), (is_closed, branch.is_closed), (annotation, branch.annotation),
                   (meant_to_replace, branch.source_branch_id), (has_source, branch.has_source))
 
 // Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
@@ -66,6 +66,7 @@ struct ColumnWriter {
   static std::string encode(const auto& value) { return to_string(value); }
   static std::string encode(const std::integral auto& value) { return std::to_string(value); }
   static std::string encode(const TenantTimelineId& id) { return encode(id.tenant) + " " + encode(id.timeline); }
+  static std::string encode(const Ancestor& value) { return encode(value.id) + " " + encode(value.branch_lsn); }
   static std::string encode(const ProjectSettings& value) { return encode(encode_project_settings(value)); }
   static std::string encode(const Instant& value) {
     return value ? fmt::format("{} {}", value.at, value.uptime_ms) : "";
@@ -153,6 +154,7 @@ class ColumnReader {
   bool parse(TenantId& value) { return assign_if_ok(parse_tenant_id(next_word()), value); }
   bool parse(TimelineId& value) { return assign_if_ok(parse_timeline_id(next_word()), value); }
   bool parse(TenantTimelineId& value) { return parse(value.tenant) && parse(value.timeline); }
+  bool parse(Ancestor& value) { return parse(value.id) && parse(value.branch_lsn); }
   bool parse(Instant& value) { return remaining_.empty() || (parse(value.at) && parse(value.uptime_ms)); }
   bool parse(SplitPhase& value) {
     const std::string_view name = next_word();
