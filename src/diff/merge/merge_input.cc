@@ -94,6 +94,7 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   input.is_rehearsal = mode == "rehearse";
   input.request_id = job.at("request_id").get<std::string>();
   if (input.request_id.empty()) return fail(ErrorCode::kInvalid, "the request id is empty");
+  input.signing_key = optional_text(job, "signing_key");
   const nlohmann::json& source = job.at("source");
   input.source = {.branch_id = source.at("branch_id").get<std::string>(),
                   .timeline_id = source.at("timeline_id").get<std::string>(),

@@ -83,6 +83,7 @@ struct MergeInput {
   std::string reviewed_report_file;  // If this is set, the default choice covers only the conflicts in that report.
   bool is_rehearsal = true;
   std::string request_id;
+  std::string signing_key;  // for the identities in helium.merges
   SourceState source;
   std::string base_request_id;  // The merge that has taken the base, if there is one.
 

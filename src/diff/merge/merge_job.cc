@@ -584,7 +584,7 @@ Status MergeAttempt::record() {
          "The merge creates the table helium.merges, and replication stops until the subscribers have it too. "
          "After the merge, copy it to them with 'pg_dump --schema-only --schema=helium'."});
   }
-  HELIUM_ASSIGN(outcome_.xid, record_merge(session_, request_, outcome_));
+  HELIUM_ASSIGN(outcome_.xid, record_merge(session_, request_, outcome_, input_.signing_key));
   return {};
 }
 

@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "common/base/lsn.h"
+#include "common/base/sha256.h"
 #include "common/base/text/json.h"
 #include "diff/base/quote.h"
 #include "diff/merge/demotion.h"
@@ -51,19 +52,27 @@ Status lock_merges(Session& session, Deadline deadline) {
                     deadline);
 }
 
-// read_history() must have checked the table. Its owner can have changed the row.
-Result<MergedIdentities> read_identities(Session& session, const std::string& request_id) {
+std::string sign(const nlohmann::json& identities, const std::string& key) {
+  return fmt::format("{:02x}", fmt::join(hmac_sha256(as_bytes(key), {as_bytes(identities.dump())}), ""));
+}
+
+// read_history() must have checked the table. The owner of each branch that has the row can change it, but the
+// identities serve all branches.
+Result<MergedIdentities> read_identities(Session& session, const std::string& request_id, const std::string& key) {
   HELIUM_ASSIGN(
       const Row row,
       session.query_one(
           "SELECT CASE WHEN octet_length(identities) <= $2 THEN identities ELSE '' END FROM helium.merges WHERE request_id = $1",
           {request_id, std::to_string(kMaxIdentitiesBytes)}));
   try {
-    return parse_json(row.text(0)).get<MergedIdentities>();
-  } catch (const nlohmann::json::exception&) {
-    return fail(ErrorCode::kInvalid, fmt::format("the row of {} in helium.merges was changed", request_id),
-                "Restore the row, or close the merge request and do not merge that branch again.");
+    nlohmann::json identities = parse_json(row.text(0));
+    const std::string signature = identities.at("signature").get<std::string>();
+    identities.erase("signature");
+    if (equal_secrets(as_bytes(signature), as_bytes(sign(identities, key)))) return identities.get<MergedIdentities>();
+  } catch (const nlohmann::json::exception&) {  // This gets the same error as a wrong signature.
   }
+  return fail(ErrorCode::kInvalid, fmt::format("the row of {} in helium.merges was changed", request_id),
+              "Restore the row, or close the merge request and do not merge that branch again.");
 }
 
 }  // namespace
@@ -146,8 +155,11 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
   }
 }
 
-Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome) {
-  const std::string identities = nlohmann::json(outcome.identities).dump();
+Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome,
+                              const std::string& signing_key) {
+  nlohmann::json signed_identities = outcome.identities;
+  signed_identities["signature"] = sign(signed_identities, signing_key);
+  const std::string identities = signed_identities.dump();
   if (identities.size() > kMaxIdentitiesBytes) {
     return fail(ErrorCode::kInvalid, "record the merge: the branch has too many new objects and columns",
                 "Create its tables in the target instead, and copy their rows with pg_dump.");
@@ -179,7 +191,7 @@ Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   for (const LoggedMerge& row : history) {
     merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
     if (row.request_id != wanted_id || wanted_id.empty()) continue;
-    HELIUM_ASSIGN(result["identities"], read_identities(*session, wanted_id));
+    HELIUM_ASSIGN(result["identities"], read_identities(*session, wanted_id, job.value("signing_key", "")));
   }
   result["merges"] = std::move(merges);
   return Result<nlohmann::json>(std::in_place, std::move(result));

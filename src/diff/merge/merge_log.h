@@ -34,9 +34,10 @@ LoggedMerge describe_request(const MergeInput& input, const Summary& summary, co
 // Adds a problem if the request would repeat an undo or a migration. It is pure.
 void check_history(const MergeHistory& history, const LoggedMerge& request, Outcome& outcome);
 
-// Inserts the row with the identities of `outcome`, and returns the id of the transaction. Errors: also
-// kInvalid if the identities are too large.
-Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome);
+// Inserts the row with the identities of `outcome` and their HMAC-SHA256, and returns the id of the transaction.
+// Errors: also kInvalid if the identities are too large.
+Result<uint64_t> record_merge(Session& session, const LoggedMerge& row, const Outcome& outcome,
+                              const std::string& signing_key);
 
 // The job "merges".
 Result<nlohmann::json> run_merges_job(const nlohmann::json& job);

@@ -195,7 +195,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
   }
   HELIUM_ASSIGN(outcome.partial_effects, partial_effects.list(*effects, outcome.tables));
   HELIUM_ASSIGN(const schema::Catalog copy, schema::read_catalog(*session));
-  HELIUM_ASSIGN(outcome.xid, record_merge(*session, request, outcome));
+  HELIUM_ASSIGN(outcome.xid, record_merge(*session, request, outcome, input.signing_key));
   HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(session->execute("COMMIT"));
   outcome.name = "merged";

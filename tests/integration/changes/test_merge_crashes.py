@@ -12,6 +12,7 @@ import signal
 import pytest
 
 from harness.cluster import BIN, pid_alive, wait_until
+from harness.control_plane import Branch
 from request_support import Pgbench, merge_all, open_merge, rows, wait_for_clean_up
 
 pytestmark = pytest.mark.own_cluster
@@ -173,14 +174,16 @@ def test_the_row_of_a_merge_with_an_unknown_outcome_is_also_found_in_a_source(ap
 
 
 @LONG
-def test_a_child_of_the_target_cannot_change_the_pairs_of_a_merge_with_an_unknown_outcome(api):
+@pytest.mark.parametrize("is_backup", [False, True], ids=["child", "backup"])
+def test_another_branch_cannot_change_the_pairs_of_a_merge_with_an_unknown_outcome(api, is_backup):
     source, target = branches_with_two_new_columns(api)
     merge_with_unknown_outcome(source, target)
-    child = target.child()
-    assert child.sql("""WITH forged AS (UPDATE helium.merges SET identities = replace(identities, ':3"', ':2"')
+    other = restore_to_its_end(target) if is_backup else target.child()
+    assert other.sql("""WITH forged AS (UPDATE helium.merges SET identities = replace(identities, ':3"', ':2"')
                         WHERE identities LIKE '%:3"%' RETURNING 1) SELECT count(*) FROM forged""") == 1
     source.sql("INSERT INTO product VALUES (1, 80)")
-    for branch in (child, target):
+    open_merge(source, other).expect("failed", "in helium.merges was changed").post("close")
+    for branch in (target, other):
         merge_all(source, branch)
         assert rows(branch, "SELECT stock, gross FROM product") == [(None, 80)]
 
@@ -228,10 +231,14 @@ def test_a_merge_is_not_repeated_after_a_restore_has_hidden_it_from_the_verifica
 
 
 def restore_to_its_end(branch):
-    """Returns the backup."""
+    """Returns the backup, with an endpoint."""
     lsn = branch.sql("SELECT pg_current_wal_flush_lsn()::text")
     branch.api("POST", branch.path + "/restore", {"source_branch_id": branch.id, "source_lsn": lsn, "preserve_under_name": "old"})
-    return next(each for each in branch.api("GET", branch.project + "/branches")["branches"] if each["name"] == "old")
+    backup = next(each for each in branch.api("GET", branch.project + "/branches")["branches"] if each["name"] == "old")
+    endpoint = branch.api("POST", branch.project + "/endpoints", {"endpoint": {"branch_id": backup["id"], "type": "read_write"}})["endpoint"]
+    found = Branch(branch.api, {"branch": backup, "endpoints": [endpoint]})
+    found.uri = branch.uri.replace(branch.endpoint_id, found.endpoint_id)
+    return found
 
 
 @LONG
@@ -242,8 +249,7 @@ def test_a_merge_is_not_repeated_after_the_backup_of_its_restored_target_was_pur
     source = target.child()
     source.sql("INSERT INTO event VALUES (1)")
     merge_all(source, target)
-    backup = f"{target.project}/branches/{restore_to_its_end(target)['id']}"
-    api("DELETE", backup)
+    api("DELETE", restore_to_its_end(target).path)
     api.cluster.configure(recovery_seconds=0)
     try:
         wait_until(lambda: not api("GET", target.project + "/branches?include_deleted=true")["branches"][2:], 180, "the purge")

@@ -19,7 +19,7 @@ struct Verification {
 Result<Verification> query_target(jobs::Job& job, const MergeRequest& request) {
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
-  HELIUM_ASSIGN(MergeLog log, read_merge_log(job, target.connection, request.id));
+  HELIUM_ASSIGN(MergeLog log, read_merge_log(job, target.connection, &request));
   if (log.awaited) return Verification{true, std::move(*log.awaited)};
   // After a restore or a reset, the row may be on the earlier timeline, from which the branch can be restored again.
   return target.connection.timeline == request.plan->target_timeline ? Verification{false} : Verification();
@@ -56,6 +56,7 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
   HELIUM_ASSIGN(json expected, check_base(job, *cluster, request, target.connection));
+  request.signing_key = hex(random_id_bytes());
   HELIUM_ASSIGN(MergeRun merge,
                 MergeRun::prepare(job, request, target.connection, MergeRun::Mode::kCommit, request.is_approved()));
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) -> Status {
@@ -63,6 +64,7 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
                   find_listed_branch(*cluster, stored.tenant, stored.target_branch_id));
     HELIUM_TRY(record_merge_start(stored, run, *branch));
     stored.plan->diff_id = request.plan->diff_id;
+    stored.signing_key = request.signing_key;
     return {};
   }));
   hit_failpoint(Failpoint::kMergeDiesAt, "before program");

@@ -37,25 +37,6 @@ Error unclear_base(std::string reason, std::string_view advice) {
               "{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.", advice)};
 }
 
-// Reads the row of a merge from the state at which `timeline` has parted from the merge's target. The owner of that
-// branch can have changed its own copy of the row, and the record serves all branches.
-Result<MergedIdentities> read_identities_at_fork(jobs::Job& job, const state::Cluster& cluster,
-                                                 const state::TenantConfig& tenant, const MergeRecord& record,
-                                                 const state::TimelineConfig* timeline, const jobs::Login& login) {
-  const auto is_of_target = [&](const TimelineId& id) {
-    const state::TimelineConfig* found = tenant.find_timeline(id);
-    return id == record.target_timeline || found == nullptr || found->branch.id == record.target_branch_id;
-  };
-  while (timeline->ancestor_id && !is_of_target(*timeline->ancestor_id))
-    timeline = tenant.find_timeline(*timeline->ancestor_id);
-  HELIUM_ASSIGN(const jobs::State fork, jobs::lease_state(cluster, {tenant.id, timeline->id, timeline->start_lsn}));
-  HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(job, fork));
-  HELIUM_ASSIGN(const jobs::Connection connection, compute.connect(login));
-  Result<MergedIdentities> identities = read_merge_identities(job, connection, record.request_id);
-  compute.remove();
-  return identities;
-}
-
 // Removes the forged rows of a head, which were read through `connection`. A remaining row proves that its merge has
 // committed, so this completes the record of each one whose outcome was unknown.
 Status verify_rows_and_complete_records(jobs::Job& job, state::Cluster& cluster,
@@ -66,13 +47,7 @@ Status verify_rows_and_complete_records(jobs::Job& job, state::Cluster& cluster,
   remove_forged_rows(*tenant, records, head);
   for (const MergeRecord& each : records) {
     if (each.outcome != MergeOutcome::kUnknown || !head.contained.contains(each.request_id)) continue;
-    HELIUM_ASSIGN(tenant, find_project(cluster, job.tenant()));  // Completing a record may reload the projects.
-    const state::TimelineConfig* timeline = tenant->find_timeline(head.state.timeline);
-    if (timeline == nullptr) return fail(kObjectNotFound, "the branch was deleted");
-    const bool is_target = timeline->id == each.target_timeline || timeline->branch.id == each.target_branch_id;
-    HELIUM_ASSIGN(const MergedIdentities identities,
-                  is_target ? read_merge_identities(job, connection, each.request_id)
-                            : read_identities_at_fork(job, cluster, *tenant, each, timeline, connection.login));
+    HELIUM_ASSIGN(const MergedIdentities identities, read_merge_identities(job, connection, each));
     HELIUM_TRY(complete_merge_record(cluster, job.tenant(), each.request_id, identities));
   }
   return {};

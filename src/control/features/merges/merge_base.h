@@ -60,6 +60,7 @@ struct MergeRecord {
   // Those of this merge, and of the earlier ones of that source (diff/merge/risks/partial_effects.h).
   nlohmann::json partial_effects = nlohmann::json::array();
   MergeOutcome outcome = MergeOutcome::kCommitted;
+  std::string signing_key{};  // The merge has signed the identities in its row with this. No tenant may see it.
 
   // Sets the outcome to kCommitted, and adds the identities that the merge has reported.
   void set_committed(const MergedIdentities& identities);
@@ -67,7 +68,7 @@ struct MergeRecord {
 HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
                        (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
                        (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
-                       to_origin, has_migration, outcome)
+                       to_origin, has_migration, outcome, signing_key)
 
 struct Head {
   jobs::State state;

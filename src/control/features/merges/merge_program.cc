@@ -138,6 +138,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
   if (mode == Mode::kCommit) {
     input.update({{"expected_diff_digest", request.diff_digest},
                   {"expected_effects_digest", request.effects_digest},
+                  {"signing_key", request.signing_key},
                   {"locks", request.result.value("locks", json::array())}});
     input["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
   }
@@ -214,8 +215,9 @@ std::set<std::string> MergeLog::request_ids() const {
   return ids;
 }
 
-Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const std::string& awaited_id) {
-  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"wait_for", awaited_id}};
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const MergeRequest* awaited) {
+  json input{{"job", "merges"}, {"target", connection.parameters()}};
+  if (awaited != nullptr) input.update({{"wait_for", awaited->id}, {"signing_key", awaited->signing_key}});
   HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
   MergeLog log;
   for (const json& row : result.at("merges"))
@@ -225,11 +227,14 @@ Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connecti
 }
 
 Result<MergedIdentities> read_merge_identities(jobs::Job& job, const jobs::Connection& connection,
-                                               const std::string& request_id) {
-  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"identities_of", request_id}};
+                                               const MergeRecord& record) {
+  const json input{{"job", "merges"},
+                   {"target", connection.parameters()},
+                   {"identities_of", record.request_id},
+                   {"signing_key", record.signing_key}};
   HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
   if (!result.contains("identities"))
-    return fail(kObjectNotFound, fmt::format("the row of {} in helium.merges was deleted", request_id));
+    return fail(kObjectNotFound, fmt::format("the row of {} in helium.merges was deleted", record.request_id));
   return result["identities"].get<MergedIdentities>();
 }
 

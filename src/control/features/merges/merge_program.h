@@ -73,10 +73,12 @@ struct MergeLog {
 
   std::set<std::string> request_ids() const;
 };
-// With `awaited_id`, the connection must be to a primary, and this first waits until no merge is running there.
-Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, const std::string& awaited_id = "");
-// Returns the identities in the row of a merge. The connection may be read-only. Errors: kObjectNotFound without a row.
+// With `awaited`, the connection must be to a primary, and this first waits until no merge is running there.
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection,
+                                const MergeRequest* awaited = nullptr);
+// Returns the identities in the row of a merge. The connection may be read-only. Errors: kObjectNotFound without a row,
+// and that of helium_diff if the row was changed.
 Result<MergedIdentities> read_merge_identities(jobs::Job& job, const jobs::Connection& connection,
-                                               const std::string& request_id);
+                                               const MergeRecord& record);
 
 }  // namespace helium::merges

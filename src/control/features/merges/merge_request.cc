@@ -145,7 +145,8 @@ MergeRecord record_of(const MergeRequest& request) {
                      .merged = plan.source_lineage,
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
-                     .outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown};
+                     .outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown,
+                     .signing_key = request.signing_key};
   if (request.is_partial_merge()) {
     record.origin = std::exchange(record.merged, plan.copy.lineage);
     record.snapshot = plan.copy.state.timeline;

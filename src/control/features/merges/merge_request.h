@@ -149,6 +149,7 @@ struct MergeRequest {
   // True from just before helium_diff connects to the target until the outcome is known. If no job is running then,
   // only the target can tell whether the merge has committed.
   bool may_have_committed = false;
+  std::string signing_key{};                       // Each attempt to commit gets a new one, as in MergeRecord.
   bool wants_cancel = false, wants_close = false;  // What the user asked for during the merge.
 
   bool is_open() const { return status != RequestStatus::kMerged && status != RequestStatus::kClosed; }
@@ -171,8 +172,8 @@ HELIUM_REQUIRED_FIELDS(MergeRequest, (tenant_id, tenant), id, kind, title, descr
                        (planted_bug, choices.planted_bug), (with_rows, choices.has_rows_after_migration),
                        (accept, choices.accepted), (resolutions, choices.resolutions),
                        (default_choice, choices.default_choice), result, report_job_id, diff_digest, effects_digest,
-                       error, approved_revision, approved_digest, approved, merged, may_have_committed, wants_cancel,
-                       wants_close)
+                       error, approved_revision, approved_digest, approved, merged, may_have_committed, signing_key,
+                       wants_cancel, wants_close)
 
 // Returns the error for a request whose target is no longer on Plan::target_timeline.
 Error target_was_replaced(const MergeRequest& request);
