@@ -38,8 +38,8 @@ struct MergedIdentities {
   Identities source_to_target{};
   // The base is that of the diff. If the target is a copy of the base, it is that copy after the merge.
   Identities base_to_source{};
-  // The addresses in the base and in the target of the objects that the source has dropped, and that the target still
-  // has because the merge took only a part of the source.
+  // The addresses in the base and in the target of the objects that the source has dropped or created again, and that
+  // the target still has because the merge took only a part of the source.
   std::map<std::string, std::string> retained{};
 };
 

@@ -135,6 +135,11 @@ ObjectId Catalog::schema_of(ObjectId id) const {
   return id;
 }
 
+ObjectId Catalog::whole_of(ObjectId id) const {
+  while (is_part(objects[id].kind)) id = objects[id].parent;
+  return id;
+}
+
 ObjectId Catalog::root_of(ObjectId table) const {
   while (objects[table].link != kNone) table = objects[table].link;
   return table;

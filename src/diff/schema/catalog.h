@@ -103,6 +103,7 @@ struct Catalog {
   std::string full_name(ObjectId id) const;
   std::string kind_name(ObjectId id) const;  // such as "table" or "operator class"
   std::string describe(ObjectId id) const;   // such as "table public.t"
+  ObjectId whole_of(ObjectId id) const;      // the object that a part belongs to, or the object itself if it is no part
   // These return kNone if there is no such object.
   ObjectId schema_of(ObjectId id) const;
   ObjectId root_of(ObjectId table) const;      // the top of its partition tree, which may be the table itself

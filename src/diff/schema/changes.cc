@@ -76,8 +76,7 @@ std::vector<SchemaChange> list_changes(const Comparison& comparison, const Scope
   const auto add = [&](const Catalog& catalog, ObjectId id, SchemaChange change) {
     change.kind = catalog.kind_name(id);
     change.name = catalog.full_name(id);
-    ObjectId whole = id;
-    while (is_part(catalog[whole].kind)) whole = catalog[whole].parent;
+    const ObjectId whole = catalog.whole_of(id);
     const bool is_of_column = catalog[id].kind == Kind::kColumn || catalog[id].kind == Kind::kDefault;
     const ObjectId in_b = &catalog == &comparison.a ? comparison.matching.to_b[whole] : kNone;
     found.emplace_back(

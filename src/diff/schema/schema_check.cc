@@ -69,14 +69,14 @@ MergedIdentities SchemaMerge::identities(const Catalog& migrated, const Identity
   const Comparison actual = compare_with_merged(migrated);
   const auto in_result = [&](ObjectId merged) { return merged == kNone ? kNone : actual.matching.to_b[merged]; };
   // These take an object of the base, or kNone.
-  const auto is_new_in = [](const Comparison& side, ObjectId id) {
+  const auto is_created_again_in = [](const Comparison& side, ObjectId id) {
     return id != kNone && side.matching.to_b[id] != kNone && is_created_again(side.b, side.matching.to_b[id]);
   };
-  const auto is_left_out = [&](ObjectId id) {
-    return is_new_in(source_, id) && (options.only_migrates || !selection_.a[table_of(source_.a, id)]);
+  const auto is_left_out_new_table = [&](ObjectId id) {
+    return is_created_again_in(source_, id) && (options.only_migrates || !selection_.a[table_of(source_.a, id)]);
   };
-  const auto is_new_in_target = [&](ObjectId id) {
-    return is_new_in(target_, id) && !options.accepted_tables.contains(target_.matching.to_b[id]);
+  const auto is_unaccepted_new_table = [&](ObjectId id) {
+    return is_created_again_in(target_, id) && !options.accepted_tables.contains(target_.matching.to_b[id]);
   };
   // A later script can change an inherited column only together with its parent's, so it follows that one's choice.
   const CatalogIndex source_index(source_.b);
@@ -89,7 +89,7 @@ MergedIdentities SchemaMerge::identities(const Catalog& migrated, const Identity
   std::vector<ObjectId> to_result(source_.b.size(), kNone), to_source(migrated.size(), kNone);
   for (ObjectId id = 0; id < source_.b.size(); ++id) {
     const ObjectId base = source_.matching.to_a[table_of(source_.b, id)];
-    if (is_unpaired_column(id) || is_left_out(base) || is_new_in_target(base)) continue;
+    if (is_unpaired_column(id) || is_left_out_new_table(base) || is_unaccepted_new_table(base)) continue;
     to_result[id] = in_result(from_source_[id]);
     if (to_result[id] != kNone) to_source[to_result[id]] = id;
   }
@@ -97,8 +97,8 @@ MergedIdentities SchemaMerge::identities(const Catalog& migrated, const Identity
   std::vector<ObjectId> base_to_source = source_.matching.to_b;
   for (ObjectId id = 0; id < source_.a.size(); ++id) {
     const ObjectId table = table_of(source_.a, id), in_target = target_.matching.to_b[id];
-    if (is_left_out(table)) base_to_source[id] = kNone;
-    if (base_to_source[id] != kNone || is_new_in_target(table)) continue;
+    if (is_left_out_new_table(table)) base_to_source[id] = kNone;
+    if (base_to_source[id] != kNone || is_unaccepted_new_table(table)) continue;
     const ObjectId result = in_target == kNone ? kNone : in_result(merged_.matching.to_b[in_target]);
     // A column without an entry would follow the entry of its table.
     if (result != kNone || (id != table && found.retained.contains(address_of(source_.a[table]))))

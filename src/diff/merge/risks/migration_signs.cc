@@ -66,9 +66,7 @@ struct SignFinder {
   }
 
   void note_change_of_table(ObjectId part) {
-    ObjectId table = part;
-    while (schema::is_part(side[table].kind)) table = side[table].parent;
-    signs.of_tables.emplace(table, "changed " + side.describe(part));
+    signs.of_tables.emplace(side.whole_of(part), "changed " + side.describe(part));
   }
 };
 

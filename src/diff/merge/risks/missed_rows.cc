@@ -90,8 +90,7 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
   const schema::Comparison& source = merge_.source();
   std::set<schema::ObjectId> changed;  // tables of the base
   const auto add_table_of = [&](const schema::Catalog& catalog, schema::ObjectId id) {
-    while (schema::is_part(catalog[id].kind)) id = catalog[id].parent;
-    id = catalog.root_of(id);
+    id = catalog.root_of(catalog.whole_of(id));
     changed.insert(&catalog == &source.a ? id : source.matching.to_a[id]);
   };
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {

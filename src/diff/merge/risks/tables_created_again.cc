@@ -18,8 +18,7 @@ std::vector<ObjectId> find_concerned(const schema::Catalog& catalog, ObjectId id
   std::vector<ObjectId> objects = catalog[id].dependencies;
   objects.push_back(id);
   if (catalog[id].link != kNone) objects.push_back(catalog[id].link);
-  for (ObjectId& each : objects)
-    while (schema::is_part(catalog[each].kind)) each = catalog[each].parent;
+  for (ObjectId& each : objects) each = catalog.whole_of(each);
   return objects;
 }
 
