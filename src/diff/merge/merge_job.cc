@@ -557,9 +557,10 @@ Status MergeAttempt::check_schema() {
   const bool has_scripts = outcome_.scripts != Scripts();
   HELIUM_ASSIGN(const schema::Catalog result,
                 has_scripts ? schema::read_catalog(session_) : Result<schema::Catalog>(schema_->target().b));
-  outcome_.identities = schema_->identities(result, {.is_target_base = input_.is_target_base,
-                                                     .only_migrates = !input_.migration.empty() && !input_.merges_rows,
-                                                     .accepted_tables = find_accepted_tables(*schema_, outcome_)});
+  outcome_.identities =
+      schema_->identities(result, {.is_target_base = input_.is_target_base,
+                                   .only_migrates = !input_.migration.empty() && !input_.merges_rows,
+                                   .accepted_tables = find_accepted_tables(input_, summary_, *schema_, outcome_)});
   if (has_scripts || schema_->needs_check()) {
     report_progress("check", "checking the schema");
     add_schema_problems(schema_->check(result, outcome_.scripts.before + "\n" + outcome_.scripts.after),

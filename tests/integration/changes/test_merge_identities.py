@@ -182,6 +182,18 @@ def test_a_partial_merge_does_not_hide_that_the_source_has_created_a_table_again
     expect_stop_for_item(dev, main)
 
 
+@LONG
+@pytest.mark.parametrize("choices", [{}, {"tables": ["product"]}], ids=["all", "partial"])
+def test_accepting_the_risk_for_rows_of_another_table_does_not_pair_one_that_was_created_again(main, choices):
+    main.sql(CREATE_ITEM)
+    dev = main.child()
+    main.sql(f"DROP TABLE item; {CREATE_ITEM}")
+    dev.sql("INSERT INTO product VALUES (1)" + ("; INSERT INTO item VALUES (1, 80)" if choices else ""))
+    merge_all(dev, main, accept=["missed_rows"], **choices)
+    dev.sql("INSERT INTO item VALUES (2, 90)")
+    expect_stop_for_item(dev, main)
+
+
 def choose_source(request):
     resolutions = [{"conflict_id": each["id"], "choice": "source"} for each in request.conflicts()["conflicts"]]
     return request.patch(resolutions=resolutions).expect("ready")

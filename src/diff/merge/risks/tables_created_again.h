@@ -6,6 +6,7 @@
 
 #include <set>
 
+#include "diff/file/summary.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
 #include "diff/schema/schema_merge.h"
@@ -16,7 +17,10 @@ namespace helium::diff::merge {
 // part of such a table or depends on it.
 void check_tables_created_again(const MergeInput& input, const schema::SchemaMerge& merge, Outcome& outcome);
 
-// Returns those of these tables, as objects of the target, that an accepted risk of `outcome` names.
-std::set<schema::ObjectId> find_accepted_tables(const schema::SchemaMerge& merge, const Outcome& outcome);
+// Returns those of these tables, as objects of the target, that the merge changes and that an accepted risk of
+// `outcome` names. The risk also names a table if the source has written only to others, but nobody has reviewed its
+// columns then.
+std::set<schema::ObjectId> find_accepted_tables(const MergeInput& input, const Summary& summary,
+                                                const schema::SchemaMerge& merge, const Outcome& outcome);
 
 }  // namespace helium::diff::merge
