@@ -189,12 +189,13 @@ def test_another_branch_cannot_change_the_pairs_of_a_merge_with_an_unknown_outco
 
 
 @LONG
-def test_a_request_can_be_closed_if_its_role_may_no_longer_connect_for_the_verification(api):
+@pytest.mark.parametrize("refusal", ["REVOKE CONNECT ON DATABASE neondb FROM PUBLIC, neondb_owner", "ALTER DATABASE neondb CONNECTION LIMIT 0"],
+                         ids=["privilege", "limit"])
+def test_a_request_can_be_closed_if_its_role_may_no_longer_connect_for_the_verification(api, refusal):
     source, target = branches_with_two_new_columns(api)
     request = open_merge(source, target).expect("ready")
-    revoke = "REVOKE CONNECT ON DATABASE neondb FROM PUBLIC, neondb_owner"
     with contextlib.closing(target.connect()) as owner:
-        with control_dies(api.cluster, "merge_dies_at", "after commit", lambda: owner.execute(revoke)):
+        with control_dies(api.cluster, "merge_dies_at", "after commit", lambda: owner.execute(refusal)):
             request.post("merge", wait=False)
         request.post("close").expect("closed", "can no longer tell")
 

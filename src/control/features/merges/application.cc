@@ -9,7 +9,8 @@
 namespace helium::merges {
 namespace {
 
-constexpr int kBaseAttempts = 5;  // for a merge that other merges overtake without changing its base
+constexpr int kBaseAttempts = 5;                     // for a merge that other merges overtake without changing its base
+constexpr uint64_t kVerificationsBeforeClosing = 5;  // The pauses between them add up to about 15 seconds.
 
 struct Verification {
   std::optional<bool> has_committed{};  // It is empty if the target cannot tell.
@@ -83,17 +84,18 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
   return {};
 }
 
-Status verify_request(jobs::Job& job, const MergeRequest& request) {
+Status verify_request(jobs::Job& job, const MergeRequest& request, uint64_t earlier_failures) {
   job.set_progress({"verify", "checking whether the interrupted merge has committed"});
   const Result<Verification> logged = query_target(job, request);
   hit_failpoint(Failpoint::kMergeDiesAt, "after verification");
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   if (!logged) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, request.tenant));
-    // An error that stays, such as a dropped database, ends the attempts only if a user has closed the request.
-    const bool is_hopeless =
-        is_branch_gone(*tenant, request.target_branch_id) ||
-        (request.wants_close && control::is_public(logged.error()) && !is_retryable(logged.error()));
+    // An error that stays, such as a dropped database, ends the attempts only if a user has closed the request. Many
+    // refusals of a login stay too, but look like those of a server that is starting.
+    const bool stays = earlier_failures >= kVerificationsBeforeClosing ||
+                       (control::is_public(logged.error()) && !is_retryable(logged.error()));
+    const bool is_hopeless = is_branch_gone(*tenant, request.target_branch_id) || (request.wants_close && stays);
     if (!is_hopeless) return fail(logged.error());
   }
   const Verification found = logged.value_or(Verification());

@@ -13,7 +13,7 @@ namespace helium::merges {
 // Merges into the real target, and stores the outcome. After an error, the request may need verify_request().
 Status apply_request(jobs::Job& job, MergeRequest request);
 // Asks the target whether an interrupted merge has committed, and stores the answer. No helium_diff may be running for
-// the request. After an error, call it again later.
-Status verify_request(jobs::Job& job, const MergeRequest& request);
+// the request. After an error, call it again later, with the number of such errors.
+Status verify_request(jobs::Job& job, const MergeRequest& request, uint64_t earlier_failures);
 
 }  // namespace helium::merges

@@ -44,6 +44,11 @@ bool has_running_job(const std::string& id) {
   return runner.attempts.contains(id) && !runner.attempts.at(id).job_id.empty();
 }
 
+uint64_t count_failures(const std::string& id) {
+  const MutexLock lock(runner.mutex);
+  return runner.attempts[id].failures;
+}
+
 // Returns the text for the tenant, and logs the error if that text does not explain it.
 std::string report_job_error(const MergeRequest& request, const Error& error) {
   if (!control::is_public(error) && error.code != ErrorCode::kCanceled)
@@ -55,7 +60,7 @@ std::string report_job_error(const MergeRequest& request, const Error& error) {
 Status work_and_record(jobs::Job& job, const MergeRequest& request) {
   const Result<json> done = jobs::run_catching(job, [&](jobs::Job&) -> Result<json> {
     HELIUM_TRY(request.status == RequestStatus::kPreparing ? prepare_request(job, request)
-               : request.may_have_committed                ? verify_request(job, request)
+               : request.may_have_committed                ? verify_request(job, request, count_failures(request.id))
                                                            : apply_request(job, request));
     return json();
   });
