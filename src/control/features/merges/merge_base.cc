@@ -7,16 +7,21 @@
 #include <tuple>
 
 #include "control/core/branch_parents.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::merges {
 namespace {
 
-// Returns true if the timeline will stay, or if a promoted one that will stay has a part of its history.
-bool is_history_kept(const state::TenantConfig& tenant, const TimelineId& id) {
-  return std::ranges::any_of(tenant.timelines, [&](const state::TimelineConfig& each) {
-    return !each.branch.is_purging &&
-           (each.id == id || std::ranges::contains(each.former_ancestors, id, &state::Ancestor::id));
-  });
+// Returns the timelines that will stay, and those of which a branch or a snapshot that will stay has some history.
+std::set<TimelineId> find_retained_history(const state::TenantConfig& tenant) {
+  std::set<TimelineId> retained;
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (each.branch.is_purging) continue;
+    retained.insert(each.id);
+    if (!control::is_hidden_snapshot(each.branch))
+      retained.insert_range(control::ancestors_of(tenant, each.id) | std::views::transform(&state::Ancestor::id));
+  }
+  return retained;
 }
 
 const state::TimelineConfig* find_snapshot(const state::TenantConfig& tenant, const MergeRecord& record) {
@@ -199,7 +204,7 @@ void add_partial_effects(const RecordsById& records, const Ancestry& source, con
 
 // Returns true if a branch or another merge has a part of the history that this merge brought to its target.
 bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
-                           const MergeRecord& record) {
+                           const std::set<TimelineId>& retained_history, const MergeRecord& record) {
   const Lineage of_target = lineage_of(tenant, {tenant.id, record.target_timeline, Lsn::max()});
   return std::ranges::any_of(record.origin.empty() ? record.merged : record.origin, [&](const jobs::State& each) {
     if (lineage_has(of_target, each)) return false;
@@ -208,7 +213,7 @@ bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<
              std::ranges::count(other.origin.empty() ? other.merged : other.origin, each.timeline,
                                 &jobs::State::timeline) > 0;
     };
-    return is_history_kept(tenant, each.timeline) || std::ranges::any_of(records, has_timeline);
+    return retained_history.contains(each.timeline) || std::ranges::any_of(records, has_timeline);
   });
 }
 
@@ -308,6 +313,7 @@ bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch
 
 Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRecord> records) {
   std::ranges::sort(records, {}, &MergeRecord::merged_at);
+  const std::set<TimelineId> retained_history = find_retained_history(tenant);
   // A record matters while its history can reach the target by another way, or if it passes on one that matters.
   std::map<std::string, const MergeRecord*> matters;
   for (const MergeRecord& each : records) {
@@ -315,7 +321,8 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
       return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id &&
              matters[id]->source_branch_id != each.target_branch_id;
     };
-    if (!is_branch_gone(tenant, each.source_branch_id) || shares_merged_history(tenant, records, each) ||
+    if (!is_branch_gone(tenant, each.source_branch_id) ||
+        shares_merged_history(tenant, records, retained_history, each) ||
         std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))
       matters[each.request_id] = &each;
   }
@@ -327,7 +334,7 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
     auto& [committed, unknown] = counts[{each.source_branch_id, each.target_branch_id, each.database}];
     const size_t position = each.outcome == MergeOutcome::kCommitted ? committed++ : committed + unknown++;
     const bool is_contained = !is_branch_gone(tenant, each.target_branch_id) || passed_on.contains(each.request_id) ||
-                              is_history_kept(tenant, each.target_timeline);
+                              retained_history.contains(each.target_timeline);
     if (position >= kRecordsPerPair || !is_contained || !matters.contains(each.request_id)) {
       retention.obsolete_records.push_back(each.request_id);
       continue;

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "control/core/branch_rules.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::merges {
 namespace {
@@ -21,6 +22,7 @@ class MergeGraph : public testing::Test {
   // `contained` are the merges that the source has at that LSN.
   MergeRecord& merge(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target, Ids contained = {}) {
     const TimelineId snapshot = add(source, lsn);
+    tenant_.timelines.back().branch.id = std::string(control::kMergeSnapshotPrefix) + "-" + id;
     return records_.emplace_back(id, to_string(source), to_string(target), "db", target, Lsn(120),
                                  std::ssize(records_) + 1, lineage_of(tenant_, at(source, lsn)), snapshot,
                                  std::move(contained));
@@ -230,6 +232,16 @@ TEST_F(MergeGraph, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   tenant_.find_timeline(dev_)->branch.is_purging = true;
   EXPECT_TRUE(plan_retention(tenant_, records_).snapshots.empty());
   EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), records_.size());
+}
+
+TEST_F(MergeGraph, TheRecordOfADeletedSourceOrTargetStaysWhileThatHasAChild) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  for (const TimelineId& each : {dev_, staging}) {
+    add(each, 300);
+    tenant_.find_timeline(each)->branch.is_purging = true;
+    EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
+  }
 }
 
 TEST_F(MergeGraph, NothingStaysOfADeletedBranchThatWasMergedWithItsParentInBothDirections) {
