@@ -189,7 +189,12 @@ Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
   nlohmann::json merges = nlohmann::json::array();
   nlohmann::json result = nlohmann::json::object();
   for (const LoggedMerge& row : history) {
-    merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
+    merges.push_back({{"request_id", row.request_id},
+                      {"xid", row.xid},
+                      {"kind", row.kind},
+                      {"lsn", to_string(Lsn(row.lsn))},
+                      {"source_timeline_id", row.source_timeline_id},
+                      {"source_lsn", to_string(Lsn(row.source_lsn))}});
     if (row.request_id != wanted_id || wanted_id.empty()) continue;
     HELIUM_ASSIGN(result["identities"], read_identities(*session, wanted_id, job.value("signing_key", "")));
   }

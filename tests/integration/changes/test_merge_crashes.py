@@ -4,6 +4,7 @@ has no key, so a second merge would double its rows.
 """
 
 import contextlib
+import fcntl
 import json
 import os
 import pathlib
@@ -11,8 +12,9 @@ import signal
 
 import pytest
 
-from harness.cluster import BIN, pid_alive, wait_until
-from harness.control_plane import Branch
+from harness.cluster import BIN, parse_lsn, pid_alive, wait_until
+from harness.control_plane import Branch, ControlPlaneCluster
+from harness.machine_loss import lose_machine, restore_command, wait_for_state_upload
 from request_support import Pgbench, merge_all, open_merge, rows, wait_for_clean_up
 
 pytestmark = pytest.mark.own_cluster
@@ -261,6 +263,32 @@ def test_a_merge_is_not_repeated_after_the_backup_of_its_restored_target_was_pur
     source.sql("INSERT INTO event VALUES (2)")
     merge_all(source, target)
     assert rows(target, EVENTS) == [(1,), (2,)]
+
+
+@LONG
+def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record(make_cluster_of, temp_dir):
+    store = ["--object-store", str(temp_dir / "store")]
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=store)
+    command = restore_command(cluster, store)
+    target = cluster.api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source = target.child()
+    source.sql("INSERT INTO event VALUES (1)")
+    wait_for_state_upload(cluster)
+    with open(cluster.repo / "backup" / "lock") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # The state is no longer uploaded, but the WAL is.
+        merge_all(source, target)
+        [timeline] = [each["timeline_id"] for each in json.loads(cluster.helium("timeline", "list", "--json", "--tenant-id", target.project_id))
+                      if each["branch_name"] == "main"]
+        path, end = f"/v1/tenant/{target.project_id}/timeline/{timeline}", parse_lsn(target.sql("SELECT pg_current_wal_flush_lsn()::text"))
+        wait_until(lambda: parse_lsn(cluster.safekeeper(1, "GET", path)["commit_lsn"]) >= end, 60, "the commit LSN")
+        cluster.safekeeper(1, "POST", path + "/upload_wal")
+        lose_machine(cluster, keeps_marker=True)
+    cluster.helium(*command, "--accept-loss")
+    cluster.start()
+    assert rows(target, EVENTS) == [(1,)]
+    open_merge(source, target).expect("failed", "the record of the earlier merge")
+    open_merge(target, source).expect("failed", "the record of the earlier merge")
 
 
 def find_child(pid, program):

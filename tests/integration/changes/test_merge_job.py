@@ -36,7 +36,8 @@ def test_columns_are_combined_and_a_request_is_applied_once(fork):
         ("2", "both_updated"), ("4", "both_deleted"), ("7", "both_inserted")]
 
     assert run_job(f.job())["outcome"] == "already_merged" and f.is_committed()
-    assert run_job({"job": "merges", "target": f.target.dsn})["merges"] == [{"request_id": "mr-1", "xid": result["xid"]}]
+    [listed] = run_job({"job": "merges", "target": f.target.dsn})["merges"]
+    assert (listed["request_id"], listed["xid"], listed["kind"]) == ("mr-1", result["xid"], "merge")
     assert f.target.sql("SELECT xmin::text::bigint, source_lsn FROM helium.merges") == [(result["xid"], "0/10001000")]
     f.blocked("base_changed", request_id="mr-2", expected_previous=None)
     f.merge(request_id="mr-2", expected_previous="mr-1", **options)

@@ -59,7 +59,6 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   HELIUM_ASSIGN(const std::vector<MergeRecord> records, records_of_database(*cluster, job.tenant(), login.database));
   Head head{state, {}};
-  if (records.empty()) return head;
   job.set_progress({"base", "finding the merge base"});
   HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(job, state));
   if (login.database != "postgres" && !compute.catalog().databases.contains(login.database)) return head;
@@ -67,6 +66,7 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
   HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, connection));
   for (const MergeRecord& each : records)
     if (log.xids.contains(each.request_id)) head.contained.insert(each.request_id);
+  head.rows = log.rows;
   HELIUM_TRY(verify_rows_and_complete_records(job, *cluster, records, connection, head));
   compute.remove();
   return head;
@@ -76,7 +76,7 @@ Result<Head> live_head(jobs::Job& job, const jobs::State& now, const jobs::Conne
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   HELIUM_ASSIGN(const std::vector<MergeRecord> records,
                 records_of_database(*cluster, job.tenant(), target.login.database));
-  Head head{{now.tenant, now.timeline, Lsn::max()}, log.request_ids()};
+  Head head{{now.tenant, now.timeline, Lsn::max()}, log.request_ids(), log.rows};
   HELIUM_TRY(verify_rows_and_complete_records(job, *cluster, records, target, head));
   return head;
 }
@@ -112,6 +112,12 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
                                          "the same changes by another way",
                                          bases.overlapping_request_id),
                              "Merge all of that third branch into both first."));
+  }
+  if (const std::string& id = bases.lowest[0].unrecorded_request_id; !id.empty() && !accepts_unclear_base) {
+    return fail(unclear_base(
+        fmt::format(
+            "the record of the earlier merge {} is no longer stored, and both branches have changes of its source", id),
+        "Make the remaining changes on a new branch of the target."));
   }
   if (accepts_unclear_base) bases.lowest.push_back(bases.fork);
   for (MergeBase& base : bases.lowest) {

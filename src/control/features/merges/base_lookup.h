@@ -10,13 +10,12 @@
 
 namespace helium::merges {
 
-// Returns a head for a state, which must have a lease. It reads the state's helium.merges only if control.db knows of a
-// merge in that database, so a project without merges costs nothing.
+// Returns a head for a state, which must have a lease. It starts a compute to read the state's helium.merges.
 Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Login& login);
 
 // Returns a base with a lease. If `choices` accept kUnclearBase, it takes the newest one that is stored where it would
-// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, if their base is no
-// longer stored, or if a side has got the base through a merge that is not verified.
+// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, if their base or the
+// record of its merge is no longer stored, or if a side has got the base through a merge that is not verified.
 Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
                                     const Choices& choices);
 

@@ -202,6 +202,42 @@ void add_partial_effects(const RecordsById& records, const Ancestry& source, con
   }
 }
 
+// Returns the rows of `own` that do not count as merges, and that neither `other` nor `base` has. A row is left out if
+// one that counts has a later state of the same source.
+std::vector<MergeRow> find_unrecorded_rows(const state::TenantConfig& tenant, const RecordsById& records,
+                                           const Ancestry& base, const Head& own, const Head& other) {
+  const auto of_other = other.rows | std::views::transform(&MergeRow::request_id) | std::ranges::to<std::set>();
+  std::map<TimelineId, Lsn> recorded;
+  std::vector<MergeRow> rows;
+  for (const MergeRow& row : own.rows) {
+    if (records.contains(row.request_id) && own.contained.contains(row.request_id))
+      recorded[row.source.timeline] = std::max(recorded[row.source.timeline], row.source.lsn);
+    else if (!of_other.contains(row.request_id) &&
+             !base.has(lineage_of(tenant, {tenant.id, own.state.timeline, row.lsn})[0]))
+      rows.push_back(row);
+  }
+  std::erase_if(rows, [&](const MergeRow& row) { return row.source.lsn <= recorded[row.source.timeline]; });
+  return rows;
+}
+
+// Returns MergeBase::unrecorded_request_id for the rows of `own`. `of_other` is the ancestry of `other`.
+std::string find_unrecorded_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
+                                  const Head& own, const Head& other, const Ancestry& of_other) {
+  std::map<TimelineId, Lsn> seen;  // by `other`
+  for (const auto& [timeline, reach] : of_other.reach()) seen[timeline] = reach.lsn;
+  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, other, own))
+    for (const jobs::State& each : lineage_of(tenant, row.source))
+      seen[each.timeline] = std::max(seen[each.timeline], each.lsn);
+  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, own, other)) {
+    for (const jobs::State& each : lineage_of(tenant, row.source)) {
+      if (seen.contains(each.timeline) &&
+          !base.has({tenant.id, each.timeline, std::min(each.lsn, seen[each.timeline])}))
+        return row.request_id;
+    }
+  }
+  return "";
+}
+
 // Returns true if a branch or another merge has a part of the history that this merge brought to its target.
 bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
                            const std::set<TimelineId>& retained_history, const MergeRecord& record) {
@@ -295,7 +331,13 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
       if (base.unverified_request_id.empty()) base.unverified_request_id = in_target.tip->find_unverified_merge();
     }
   }
-  for (const Candidate& each : lowest) bases.lowest.push_back(each.base);
+  for (Candidate& each : lowest) {
+    std::string& unrecorded = each.base.unrecorded_request_id;
+    unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
+    if (unrecorded.empty())
+      unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, source, target, of_target);
+    bases.lowest.push_back(each.base);
+  }
   for (MergeBase& base : bases.lowest) add_partial_effects(records, of_source, of_target, base);
   add_partial_effects(records, of_source, of_target, bases.fork);
   std::ranges::sort(bases.lowest, std::greater(), [](const MergeBase& base) { return base.state.lsn; });

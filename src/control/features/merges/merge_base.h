@@ -7,8 +7,8 @@
 //
 // Each merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record says which
 // state was merged. The row says that a state contains the merge, so a restore of a branch also restores its base.
-// Tenants can write rows, but a row has no effect unless it has a record, and its state descends from the merge's
-// target.
+// Tenants can write rows, so a row moves the base only if it has a record, and its state descends from the merge's
+// target. Any other row can only stop a merge.
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -70,9 +70,17 @@ HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_
                        (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
                        to_origin, has_migration, outcome, signing_key)
 
+// What the row of a merge in helium.merges claims.
+struct MergeRow {
+  std::string request_id;
+  Lsn lsn;  // shortly before its commit
+  jobs::State source;
+};
+
 struct Head {
   jobs::State state;
   std::set<std::string> contained;  // The request ids in its helium.merges.
+  std::vector<MergeRow> rows{};     // They are used only to notice that a record is missing.
 };
 
 // Removes the merges that the head's state cannot contain.
@@ -87,6 +95,9 @@ struct MergeBase {
   Identities to_source{}, to_target{};
   // A merge on the way to either side whose outcome is not kCommitted. If it is set, those identities are wrong.
   std::string unverified_request_id{};
+  // A merge that has a row but no record, and that has given one side changes that the other side has and this state
+  // lacks. If it is set, a merge from this base would repeat them.
+  std::string unrecorded_request_id{};
   // Those of the partial merges that this state has, and whose rest only one side has. The target's are the last, and
   // have the field "of_target".
   nlohmann::json partial_effects = nlohmann::json::array();

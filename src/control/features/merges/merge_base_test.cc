@@ -213,7 +213,31 @@ TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
   EXPECT_EQ(base(add(main_, 400), {"a"}, main_, {"a"}), "@400");
 }
 
-TEST_F(MergeGraph, ARowWithoutARecordHasNoEffect) { EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100"); }
+TEST_F(MergeGraph, ARowWithoutARecordIsReportedIfTheOtherSideHasChangesOfItsSource) {
+  const auto unrecorded = [&](TimelineId source, std::vector<MergeRow> of_source, std::vector<MergeRow> of_main,
+                              Ids in_main = {}) {
+    return find_merge_bases(tenant_, records_, {at(source, 1000), {}, of_source}, {at(main_, 1000), in_main, of_main})
+        .lowest.at(0)
+        .unrecorded_request_id;
+  };
+  const MergeRow lost{"a", Lsn(150), at(dev_, 200)};
+  EXPECT_EQ(unrecorded(dev_, {}, {lost}), "a");
+  EXPECT_EQ(unrecorded(add(dev_, 160), {}, {lost}), "a");
+  EXPECT_EQ(unrecorded(dev_, {{"b", Lsn(300), at(main_, 150)}}, {}), "b");
+  EXPECT_EQ(unrecorded(add(main_, 120), {}, {lost}), "");
+  EXPECT_EQ(unrecorded(add(main_, 400), {lost}, {lost}), "");
+
+  // Both sides have got a branch that no longer exists.
+  const TimelineId gone{{9, 9}};
+  EXPECT_EQ(unrecorded(dev_, {{"c", Lsn(300), at(gone, 200)}}, {{"d", Lsn(150), at(gone, 250)}}), "d");
+
+  merge_part("e", dev_, 300, main_);
+  EXPECT_EQ(unrecorded(dev_, {}, {lost, {"e", Lsn(160), at(dev_, 300)}}, {"e"}), "");
+}
+
+TEST_F(MergeGraph, ARowWithoutARecordDoesNotMoveTheBase) {
+  EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100");
+}
 
 TEST_F(MergeGraph, ARowHasNoEffectInAStateThatDoesNotDescendFromTheTargetOfItsMerge) {
   merge("a", add(main_, 100), 200, main_);

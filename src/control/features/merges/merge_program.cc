@@ -220,8 +220,13 @@ Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connecti
   if (awaited != nullptr) input.update({{"wait_for", awaited->id}, {"signing_key", awaited->signing_key}});
   HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
   MergeLog log;
-  for (const json& row : result.at("merges"))
+  for (const json& row : result.at("merges")) {
     log.xids[row.at("request_id").get_to(log.last_request_id)] = row.at("xid").get<uint64_t>();
+    const Result<TimelineId> source = parse_timeline_id(row.at("source_timeline_id").get<std::string>());
+    if (row.at("kind") != "merge" || !source) continue;
+    const auto lsn_of = [&](const char* name) { return parse_lsn(row.at(name).get<std::string>()).value_or(Lsn()); };
+    log.rows.push_back({log.last_request_id, lsn_of("lsn"), {job.tenant(), *source, lsn_of("source_lsn")}});
+  }
   if (result.contains("identities")) log.awaited = result["identities"].get<MergedIdentities>();
   return log;
 }

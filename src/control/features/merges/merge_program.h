@@ -68,6 +68,7 @@ Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jo
 // The rows of helium.merges.
 struct MergeLog {
   std::map<std::string, uint64_t> xids;  // by the request id
+  std::vector<MergeRow> rows;            // without those of undos
   std::string last_request_id;
   std::optional<MergedIdentities> awaited;  // It is set if the awaited request has a row.
 
