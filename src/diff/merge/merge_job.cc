@@ -326,6 +326,11 @@ Status MergeAttempt::plan_schema() {
         {{"database", "The target's database was replaced by a copy of a template since the merge base."}},
         "unsupported", "Make the changes on a new branch of the target, and merge that.");
   }
+  if (input_.is_undo && job_.comparison.a.database != schema_->target().b.database) {
+    add_schema_problems(
+        {{"database", "The database's name belonged to another database at the time of the changes."}}, "unsupported",
+        "If the database that had the changes still exists, give it its old name, and undo them there.");
+  }
   HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, find_signs_of_source(input_, summary_, *schema_)));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});

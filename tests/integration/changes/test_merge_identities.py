@@ -4,7 +4,7 @@ import json
 
 import psycopg
 import pytest
-from request_support import merge, merge_all, open_merge, rows, run
+from request_support import Request, merge, merge_all, open_merge, rows, run
 
 LONG = pytest.mark.long
 
@@ -192,6 +192,18 @@ def test_accepting_the_risk_for_rows_of_another_table_does_not_pair_one_that_was
     merge_all(dev, main, accept=["missed_rows"], **choices)
     dev.sql("INSERT INTO item VALUES (2, 90)")
     expect_stop_for_item(dev, main)
+
+
+@LONG
+@pytest.mark.parametrize("database", ["neondb", "copy"])
+def test_an_undo_is_refused_if_two_databases_have_exchanged_their_names(main, database):
+    main.sql("INSERT INTO other VALUES (1)")
+    main.sql("CREATE DATABASE copy TEMPLATE neondb")
+    xid = main.sql("WITH deleted AS (DELETE FROM other) SELECT pg_current_xact_id()::text::bigint", dbname="neondb")
+    exchange = "ALTER DATABASE neondb RENAME TO old; ALTER DATABASE copy RENAME TO neondb; ALTER DATABASE old RENAME TO copy"
+    main.sql(exchange, dbname="postgres")
+    request = Request(main.api, main.project, kind="revert_transaction", target_branch_id=main.id, xid=xid, database_name=database)
+    assert "belonged to another database" in json.dumps(request.expect("conflicts")["result"]["problems"])
 
 
 def choose_source(request):
