@@ -245,7 +245,7 @@ bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<
   return std::ranges::any_of(record.origin.empty() ? record.merged : record.origin, [&](const jobs::State& each) {
     if (lineage_has(of_target, each)) return false;
     const auto has_timeline = [&](const MergeRecord& other) {
-      return other.target_branch_id != record.target_branch_id &&
+      return other.target_timeline != record.target_timeline &&
              std::ranges::count(other.origin.empty() ? other.merged : other.origin, each.timeline,
                                 &jobs::State::timeline) > 0;
     };
@@ -357,11 +357,15 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
   std::ranges::sort(records, {}, &MergeRecord::merged_at);
   const std::set<TimelineId> retained_history = find_retained_history(tenant);
   // A record matters while its history can reach the target by another way, or if it passes on one that matters.
+  // Targets are told apart by their timelines, because a reset or a restore can take a merge away from a branch.
   std::map<std::string, const MergeRecord*> matters;
   for (const MergeRecord& each : records) {
     const auto is_passed_on = [&](const std::string& id) {
-      return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id &&
-             matters[id]->source_branch_id != each.target_branch_id;
+      if (!matters.contains(id)) return false;
+      const MergeRecord& earlier = *matters[id];
+      return earlier.target_timeline != each.target_timeline &&
+             !lineage_has(lineage_of(tenant, {tenant.id, each.target_timeline, Lsn::max()}),
+                          (earlier.origin.empty() ? earlier.merged : earlier.origin)[0]);
     };
     if (!is_branch_gone(tenant, each.source_branch_id) ||
         shares_merged_history(tenant, records, retained_history, each) ||

@@ -268,6 +268,23 @@ TEST_F(MergeGraph, TheRecordOfADeletedSourceOrTargetStaysWhileThatHasAChild) {
   }
 }
 
+TEST_F(MergeGraph, TheRecordsOfADeletedBranchStayIfItWasMergedAgainAfterAResetOfTheTarget) {
+  const TimelineId staging = add(main_, 100), after_reset = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge("b", dev_, 200, after_reset).target_branch_id = to_string(staging);
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
+}
+
+TEST_F(MergeGraph, TheRecordOfADeletedBranchStaysIfItHasBroughtBackAMergeAfterAResetOfTheTarget) {
+  const TimelineId staging = add(main_, 100), child = add(staging, 300), after_reset = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge("b", child, 400, after_reset, {"a"}).target_branch_id = to_string(staging);
+  std::swap(tenant_.find_timeline(staging)->branch.id, tenant_.find_timeline(after_reset)->branch.id);
+  for (const TimelineId& each : {records_.back().snapshot, child, staging}) purge(each);
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
+}
+
 TEST_F(MergeGraph, NothingStaysOfADeletedBranchThatWasMergedWithItsParentInBothDirections) {
   merge("a", main_, 150, dev_);
   merge("b", dev_, 300, main_, {"a"});
