@@ -272,7 +272,7 @@ def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record
     command = restore_command(cluster, store)
     target = cluster.api.project()
     target.sql("CREATE TABLE event (n int)")
-    source = target.child()
+    source, third = target.child(), target.child()
     source.sql("INSERT INTO event VALUES (1)")
     wait_for_state_upload(cluster)
     with open(cluster.repo / "backup" / "lock") as lock:
@@ -288,7 +288,8 @@ def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record
     cluster.start()
     assert rows(target, EVENTS) == [(1,)]
     open_merge(source, target).expect("failed", "the record of the earlier merge")
-    open_merge(target, source).expect("failed", "the record of the earlier merge")
+    for other in (source, third):
+        open_merge(target, other).expect("failed", "the record of the earlier merge")
 
 
 def find_child(pid, program):

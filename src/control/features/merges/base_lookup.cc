@@ -115,8 +115,8 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
   }
   if (const std::string& id = bases.lowest[0].unrecorded_request_id; !id.empty() && !accepts_unclear_base) {
     return fail(unclear_base(
-        fmt::format(
-            "the record of the earlier merge {} is no longer stored, and both branches have changes of its source", id),
+        fmt::format("the record of the earlier merge {} is no longer stored, or is for another name of the database",
+                    id),
         "Make the remaining changes on a new branch of the target."));
   }
   if (accepts_unclear_base) bases.lowest.push_back(bases.fork);

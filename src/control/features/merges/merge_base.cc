@@ -220,7 +220,8 @@ std::vector<MergeRow> find_unrecorded_rows(const state::TenantConfig& tenant, co
   return rows;
 }
 
-// Returns MergeBase::unrecorded_request_id for the rows of `own`. `of_other` is the ancestry of `other`.
+// Returns a merge of `own` that has no record, if `other` has changes of its source that `base` lacks. `of_other` is
+// the ancestry of `other`.
 std::string find_unrecorded_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
                                   const Head& own, const Head& other, const Ancestry& of_other) {
   std::map<TimelineId, Lsn> seen;  // by `other`
@@ -234,6 +235,21 @@ std::string find_unrecorded_merge(const state::TenantConfig& tenant, const Recor
           !base.has({tenant.id, each.timeline, std::min(each.lsn, seen[each.timeline])}))
         return row.request_id;
     }
+  }
+  return "";
+}
+
+// Returns a merge of `source` that has no record, although its history can still arrive by another way. Rows are not
+// merged, so the target could not notice that later.
+std::string find_untraceable_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
+                                   const Head& source, const Head& target) {
+  const std::vector<MergeRow> rows = find_unrecorded_rows(tenant, records, base, source, target);
+  if (rows.empty()) return "";
+  const std::set<TimelineId> retained_history = find_retained_history(tenant);
+  const Lineage own = lineage_of(tenant, source.state);
+  for (const MergeRow& row : rows) {
+    for (const jobs::State& each : lineage_of(tenant, row.source))
+      if (retained_history.contains(each.timeline) && !lineage_has(own, each) && !base.has(each)) return row.request_id;
   }
   return "";
 }
@@ -336,6 +352,7 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
     if (unrecorded.empty())
       unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, source, target, of_target);
+    if (unrecorded.empty()) unrecorded = find_untraceable_merge(tenant, records, each.ancestry, source, target);
     bases.lowest.push_back(each.base);
   }
   for (MergeBase& base : bases.lowest) add_partial_effects(records, of_source, of_target, base);

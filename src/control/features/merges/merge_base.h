@@ -95,8 +95,8 @@ struct MergeBase {
   Identities to_source{}, to_target{};
   // A merge on the way to either side whose outcome is not kCommitted. If it is set, those identities are wrong.
   std::string unverified_request_id{};
-  // A merge that has a row but no record, and that has given one side changes that the other side has and this state
-  // lacks. If it is set, a merge from this base would repeat them.
+  // A merge that has a row on one side but no record. If it is set, a merge from this base could repeat its changes, or
+  // let a later one repeat them.
   std::string unrecorded_request_id{};
   // Those of the partial merges that this state has, and whose rest only one side has. The target's are the last, and
   // have the field "of_target".

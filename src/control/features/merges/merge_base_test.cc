@@ -227,8 +227,12 @@ TEST_F(MergeGraph, ARowWithoutARecordIsReportedIfTheOtherSideHasChangesOfItsSour
   EXPECT_EQ(unrecorded(add(main_, 120), {}, {lost}), "");
   EXPECT_EQ(unrecorded(add(main_, 400), {lost}, {lost}), "");
 
-  // Both sides have got a branch that no longer exists.
+  // The source has got a third branch, which could later be merged into the target too.
   const TimelineId gone{{9, 9}};
+  EXPECT_EQ(unrecorded(add(main_, 100), {lost}, {}), "a");
+  EXPECT_EQ(unrecorded(dev_, {{"c", Lsn(300), at(gone, 200)}}, {}), "");
+
+  // Both sides have got a branch that no longer exists.
   EXPECT_EQ(unrecorded(dev_, {{"c", Lsn(300), at(gone, 200)}}, {{"d", Lsn(150), at(gone, 250)}}), "d");
 
   merge_part("e", dev_, 300, main_);
