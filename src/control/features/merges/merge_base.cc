@@ -203,53 +203,35 @@ void add_partial_effects(const RecordsById& records, const Ancestry& source, con
 }
 
 // Returns the rows of `own` that do not count as merges, and that neither `other` nor `base` has. A row is left out if
-// one that counts has a later state of the same source.
+// a later one that counts has the same source, as with the oldest of many merges.
 std::vector<MergeRow> find_unrecorded_rows(const state::TenantConfig& tenant, const RecordsById& records,
                                            const Ancestry& base, const Head& own, const Head& other) {
   const auto of_other = other.rows | std::views::transform(&MergeRow::request_id) | std::ranges::to<std::set>();
-  std::map<TimelineId, Lsn> recorded;
+  std::map<TimelineId, Lsn> recorded;  // the last row that counts, for each source
   std::vector<MergeRow> rows;
   for (const MergeRow& row : own.rows) {
     if (records.contains(row.request_id) && own.contained.contains(row.request_id))
-      recorded[row.source.timeline] = std::max(recorded[row.source.timeline], row.source.lsn);
+      recorded[row.source.timeline] = std::max(recorded[row.source.timeline], row.lsn);
     else if (!of_other.contains(row.request_id) &&
              !base.has(lineage_of(tenant, {tenant.id, own.state.timeline, row.lsn})[0]))
       rows.push_back(row);
   }
-  std::erase_if(rows, [&](const MergeRow& row) { return row.source.lsn <= recorded[row.source.timeline]; });
+  std::erase_if(rows, [&](const MergeRow& row) { return row.lsn < recorded[row.source.timeline]; });
   return rows;
 }
 
-// Returns a merge of `own` that has no record, if `other` has changes of its source that `base` lacks. `of_other` is
-// the ancestry of `other`.
+// Returns a merge of `own` whose record is missing although it is needed. That is the case if a branch has history of its source, or if `other` has such a merge of the same source. Nothing tells what else that source had got, so it does not matter which branch has the history.
 std::string find_unrecorded_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
                                   const Head& own, const Head& other, const Ancestry& of_other) {
-  std::map<TimelineId, Lsn> seen;  // by `other`
-  for (const auto& [timeline, reach] : of_other.reach()) seen[timeline] = reach.lsn;
-  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, other, own))
-    for (const jobs::State& each : lineage_of(tenant, row.source))
-      seen[each.timeline] = std::max(seen[each.timeline], each.lsn);
-  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, own, other)) {
-    for (const jobs::State& each : lineage_of(tenant, row.source)) {
-      if (seen.contains(each.timeline) &&
-          !base.has({tenant.id, each.timeline, std::min(each.lsn, seen[each.timeline])}))
-        return row.request_id;
-    }
-  }
-  return "";
-}
-
-// Returns a merge of `source` that has no record, although its history can still arrive by another way. Rows are not
-// merged, so the target could not notice that later.
-std::string find_untraceable_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
-                                   const Head& source, const Head& target) {
-  const std::vector<MergeRow> rows = find_unrecorded_rows(tenant, records, base, source, target);
+  const std::vector<MergeRow> rows = find_unrecorded_rows(tenant, records, base, own, other);
   if (rows.empty()) return "";
-  const std::set<TimelineId> retained_history = find_retained_history(tenant);
-  const Lineage own = lineage_of(tenant, source.state);
+  std::set<TimelineId> reachable = find_retained_history(tenant);
+  reachable.insert_range(of_other.reach() | std::views::keys);
+  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, other, own)) reachable.insert(row.source.timeline);
+  const Lineage lineage = lineage_of(tenant, own.state);
   for (const MergeRow& row : rows) {
     for (const jobs::State& each : lineage_of(tenant, row.source))
-      if (retained_history.contains(each.timeline) && !lineage_has(own, each) && !base.has(each)) return row.request_id;
+      if (reachable.contains(each.timeline) && !lineage_has(lineage, each) && !base.has(each)) return row.request_id;
   }
   return "";
 }
@@ -352,7 +334,6 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
     if (unrecorded.empty())
       unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, source, target, of_target);
-    if (unrecorded.empty()) unrecorded = find_untraceable_merge(tenant, records, each.ancestry, source, target);
     bases.lowest.push_back(each.base);
   }
   for (MergeBase& base : bases.lowest) add_partial_effects(records, of_source, of_target, base);
