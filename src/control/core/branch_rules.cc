@@ -9,6 +9,7 @@
 #include "common/state/error_codes.h"
 #include "control/clients/storage_api.h"
 #include "common/state/names.h"
+#include "control/core/branch_parents.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/store/history_timelines.h"
 

@@ -137,23 +137,42 @@ jobs::State retained_name(const state::TenantConfig& tenant, const jobs::State& 
   return any == tenant.timelines.end() ? state : jobs::State{tenant.id, any->id, state.lsn};
 }
 
+// Returns the states of which only `own` may have got a part, each with the partial merge that has brought it. The
+// source of such a merge can itself have got only a part of a state.
+std::vector<std::pair<jobs::State, const MergeRecord*>> find_partly_merged_states(const RecordsById& records,
+                                                                                  const Ancestry& own,
+                                                                                  const Ancestry& other) {
+  std::vector<std::pair<const MergeRecord*, const MergeRecord*>> queue;  // a merge, and the one that has passed it on
+  std::set<const MergeRecord*> queued;
+  for (const auto& [id, record] : records)
+    if (!record.origin.empty() && own.has(record) && !other.has(record) && queued.insert(&record).second)
+      queue.emplace_back(&record, &record);
+  std::vector<std::pair<jobs::State, const MergeRecord*>> states;
+  for (size_t i = 0; i < queue.size(); ++i) {
+    const auto [part, last] = queue[i];
+    const Ancestry origin(records, part->origin, part->in_origin);
+    for (const auto& [timeline, reach] : origin.reach())
+      states.push_back({{part->origin[0].tenant, timeline, reach.lsn}, last});
+    for (const auto& [id, record] : records) {
+      if (!record.origin.empty() && origin.has(record) && !origin.has(record.origin[0]) && !other.has(record) &&
+          queued.insert(&record).second)
+        queue.emplace_back(&record, last);
+    }
+  }
+  return states;
+}
+
 // Returns a merge that only `own` has, and that took a part of a source of which `other` has something that `own`
 // lacks.
 std::string find_overlapping_merge(const RecordsById& records, const Ancestry& own, const Ancestry& other) {
   std::map<TimelineId, Lsn> seen;  // by `other`, completely or in part
   for (const auto& [timeline, reach] : other.reach()) seen[timeline] = reach.lsn;
-  for (const auto& [id, record] : records) {
-    if (record.origin.empty() || !other.has(record) || own.has(record)) continue;
-    const Ancestry origin(records, record.origin, record.in_origin);
-    for (const auto& [timeline, reach] : origin.reach()) seen[timeline] = std::max(seen[timeline], reach.lsn);
-  }
-  for (const auto& [id, record] : records) {
-    if (record.origin.empty() || !own.has(record) || other.has(record)) continue;
-    const Ancestry origin(records, record.origin, record.in_origin);
-    for (const auto& [timeline, reach] : origin.reach()) {
-      if (seen.contains(timeline) && !own.has({record.origin[0].tenant, timeline, std::min(reach.lsn, seen[timeline])}))
-        return id;
-    }
+  for (const auto& [state, record] : find_partly_merged_states(records, other, own))
+    seen[state.timeline] = std::max(seen[state.timeline], state.lsn);
+  for (const auto& [state, record] : find_partly_merged_states(records, own, other)) {
+    if (seen.contains(state.timeline) &&
+        !own.has({state.tenant, state.timeline, std::min(state.lsn, seen[state.timeline])}))
+      return record->request_id;
   }
   return "";
 }
@@ -220,14 +239,17 @@ std::vector<MergeRow> find_unrecorded_rows(const state::TenantConfig& tenant, co
   return rows;
 }
 
-// Returns a merge of `own` whose record is missing although it is needed. That is the case if a branch has history of its source, or if `other` has such a merge of the same source. Nothing tells what else that source had got, so it does not matter which branch has the history.
+// Returns a merge of `own` whose record is missing although it is needed. That is the case if a branch has history of
+// its source, or if `other` has such a merge of the same source. Nothing tells what else that source had got, so it
+// does not matter which branch has the history.
 std::string find_unrecorded_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
                                   const Head& own, const Head& other, const Ancestry& of_other) {
   const std::vector<MergeRow> rows = find_unrecorded_rows(tenant, records, base, own, other);
   if (rows.empty()) return "";
   std::set<TimelineId> reachable = find_retained_history(tenant);
   reachable.insert_range(of_other.reach() | std::views::keys);
-  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, other, own)) reachable.insert(row.source.timeline);
+  for (const MergeRow& row : find_unrecorded_rows(tenant, records, base, other, own))
+    reachable.insert(row.source.timeline);
   const Lineage lineage = lineage_of(tenant, own.state);
   for (const MergeRow& row : rows) {
     for (const jobs::State& each : lineage_of(tenant, row.source))

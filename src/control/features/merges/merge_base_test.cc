@@ -166,6 +166,14 @@ TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatWasMergedIntoThatBranch) {
   EXPECT_EQ(bases(dev_, {}, main_, {"b"}).overlapping_request_id, "b");
 }
 
+TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatThatBranchHasGotAPartOf) {
+  const TimelineId staging = add(main_, 100), child = add(dev_, 150);
+  merge_part("a", dev_, 200, staging);
+  merge_part("b", staging, 300, main_);
+  records_.back().in_origin = {"a"};
+  EXPECT_EQ(bases(child, {}, main_, {"b"}).overlapping_request_id, "b");
+}
+
 TEST_F(MergeGraph, ARestoreOfTheTargetRestoresTheBase) {
   merge("a", dev_, 200, main_);
   merge("b", dev_, 300, main_);
@@ -213,7 +221,7 @@ TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
   EXPECT_EQ(base(add(main_, 400), {"a"}, main_, {"a"}), "@400");
 }
 
-TEST_F(MergeGraph, ARowWithoutARecordIsReportedIfTheOtherSideHasChangesOfItsSource) {
+TEST_F(MergeGraph, ARowWithoutARecordIsReportedWhileChangesOfItsSourceCanArriveAgain) {
   const auto unrecorded = [&](TimelineId source, std::vector<MergeRow> of_source, std::vector<MergeRow> of_main,
                               Ids in_main = {}) {
     return find_merge_bases(tenant_, records_, {at(source, 1000), {}, of_source}, {at(main_, 1000), in_main, of_main})
@@ -224,7 +232,8 @@ TEST_F(MergeGraph, ARowWithoutARecordIsReportedIfTheOtherSideHasChangesOfItsSour
   EXPECT_EQ(unrecorded(dev_, {}, {lost}), "a");
   EXPECT_EQ(unrecorded(add(dev_, 160), {}, {lost}), "a");
   EXPECT_EQ(unrecorded(dev_, {{"b", Lsn(300), at(main_, 150)}}, {}), "b");
-  EXPECT_EQ(unrecorded(add(main_, 120), {}, {lost}), "");
+  EXPECT_EQ(unrecorded(add(main_, 120), {}, {lost}), "a");
+  EXPECT_EQ(unrecorded(add(main_, 120), {}, {{"c", Lsn(150), at(TimelineId{{8, 8}}, 200)}}), "");
   EXPECT_EQ(unrecorded(add(main_, 400), {lost}, {lost}), "");
 
   // The source has got a third branch, which could later be merged into the target too.
