@@ -326,7 +326,7 @@ Status MergeAttempt::plan_schema() {
         {{"database", "The target's database was replaced by a copy of a template since the merge base."}},
         "unsupported", "Make the changes on a new branch of the target, and merge that.");
   }
-  if (input_.is_undo && job_.comparison.a.database != schema_->target().b.database) {
+  if (input_.is_undo && !is_same_database(job_.comparison.a, schema_->target().b, Identities())) {
     add_schema_problems(
         {{"database", "The database's name belonged to another database at the time of the changes."}}, "unsupported",
         "If the database that had the changes still exists, give it its old name, and undo them there.");
