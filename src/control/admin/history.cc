@@ -14,18 +14,29 @@
 namespace helium::admin {
 namespace {
 
-// Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first.
+// Returns true if the purge of a timeline has begun by now.
+bool is_purged(state::Cluster& cluster, const TenantTimelineId& id) {
+  if (!cluster.refresh()) return false;
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  return timeline == nullptr || timeline->branch.is_purging;
+}
+
+// Calls `action` for the named branch or, without a name, for all fully created branches, ancestors first. In that case
+// it ignores the error of a branch that is purged meanwhile.
 Status for_each_branch(state::Cluster& cluster, const BranchSelector& selector,
                        const std::function<Status(const TenantTimelineId&, const state::TimelineConfig&)>& action) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   if (!selector.name.empty()) HELIUM_TRY(clients::find_branch(*tenant, selector.name));
   HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
   Status first_error;
-  for (const state::TimelineConfig& timeline : tenant->timelines) {
+  const state::TenantConfig project = *tenant;  // is_purged() reloads the original.
+  for (const state::TimelineConfig& timeline : project.timelines) {
     HELIUM_TRY(state::check_not_interrupted());
     if (control::is_hidden_snapshot(timeline.branch)) continue;
-    if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
-      keep_first_error(first_error, action({tenant->id, timeline.id}, timeline));
+    if (selector.name.empty() ? timeline.creation.has_value() : timeline.branch_name != selector.name) continue;
+    const TenantTimelineId id{project.id, timeline.id};
+    const Status done = action(id, timeline);
+    if (!done && !(selector.name.empty() && is_purged(cluster, id))) keep_first_error(first_error, done);
   }
   return first_error;
 }
