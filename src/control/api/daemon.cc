@@ -247,7 +247,7 @@ Status serve_cluster(control::Engine& engine) {
 
   for (bool is_reconciling = false; wait_for_stop(dir, 100ms) == 0;) {
     process::reap_daemons();
-    // On a full disk, SQLite may have opened its shared memory as read-only, which lasts for the whole process.
+    // On a full disk, this process may have started with read-only copies of the state.
     if (std::error_code ignored; !cluster.state().can_write() && active_requests == 0 &&
                                  std::filesystem::space(cluster.dir(), ignored).available > (1 << 20)) {
       log::info("the disk has space again, and the next process can write control.db");

@@ -8,8 +8,16 @@
 #include <utility>
 
 #include "common/base/text/percent_encoding.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::state {
+namespace {
+
+constexpr int kPauseMicros = 500, kPauses = 60'000, kOpenAttempts = 2'000;
+
+using Pages = std::unique_ptr<unsigned char, void (*)(void*)>;
+
+}  // namespace
 
 int64_t SqlRow::number() { return sqlite3_column_int64(statement_, next_++); }
 
@@ -19,24 +27,46 @@ std::string_view SqlRow::text() {
   return begin == nullptr ? std::string_view("") : std::string_view(begin, sqlite3_value_bytes(value));
 }
 
+// SQLite needs a WAL index (the -shm file) that all connections share. If the disk is too full to create it, a
+// read-only connection can have its own in memory. That fails while any other connection tries to create the file, and
+// a connection that has failed so makes all others fail until it is closed. So it lasts only while it makes a copy.
 Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
+  // The connections of a process share one descriptor of the index, so one that opened meanwhile could never write.
+  static Mutex opening;
+  const MutexLock lock(opening);
   file_ = file;
-  Status opened = open_as(file_, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0));
-  if (opened) return may_create ? run("PRAGMA journal_mode = WAL") : opened;
-  // If the disk is too full to create SQLite's WAL index (the -shm file), open the database read-only. SQLite can then
-  // keep that index in memory.
-  if (opened.error().code == ErrorCode::kNoSpace) {
-    const std::string uri = "file:" + percent_encode(file_);
-    if (open_as(uri + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)) return {};
+  for (int attempt = 1;; ++attempt) {
+    const Status opened = open_as(file_, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0));
+    if (opened) return may_create ? run("PRAGMA journal_mode = WAL") : opened;
+    const bool lacks_index = sqlite3_extended_errcode(db_) == SQLITE_IOERR_SHMSIZE;
+    if (opened.error().code == ErrorCode::kNoSpace && open_copy()) return {};
+    close();
+    if (!lacks_index || attempt == kOpenAttempts) return opened;
+    usleep(kPauseMicros * (1 + attempt % 8));
   }
-  close();
-  return opened;
+}
+
+Status Sqlite::open_copy() {
+  HELIUM_TRY(open_as("file:" + percent_encode(file_) + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI));
+  sqlite3_int64 size = 0;
+  Pages pages(nullptr, sqlite3_free);
+  HELIUM_TRY(transaction(/*writes=*/false, [&]() -> Status {
+    pages.reset(sqlite3_serialize(db_, "main", &size, 0));
+    return pages && size > 0 ? Status() : fail(last_error());
+  }));
+  // A database in memory cannot have a WAL. These bytes of the header select it (https://sqlite.org/fileformat.html).
+  pages.get()[18] = pages.get()[19] = 1;
+  HELIUM_TRY(open_as(":memory:", SQLITE_OPEN_READWRITE));
+  if (sqlite3_deserialize(db_, "main", pages.release(), size, size,
+                          SQLITE_DESERIALIZE_FREEONCLOSE | SQLITE_DESERIALIZE_READONLY) != SQLITE_OK)
+    return fail(last_error());
+  is_copy_ = true;
+  return {};
 }
 
 Status Sqlite::open_as(const std::string& name, int flags) {
   close();
   if (sqlite3_open_v2(name.c_str(), &db_, flags | SQLITE_OPEN_NOMUTEX, nullptr) != SQLITE_OK) return fail(last_error());
-  constexpr int kPauseMicros = 500, kPauses = 60'000;
   sqlite3_busy_handler(db_, [](void*, int count) -> int { return usleep(kPauseMicros), count < kPauses; }, nullptr);
   // CLI commands are short-lived, so they should neither run an SQLite checkpoint on close nor have to read a long WAL
   // on open. The hook therefore checkpoints whenever the WAL reaches kLogPages, and truncates it. A connection with
@@ -58,11 +88,12 @@ Status Sqlite::open_as(const std::string& name, int flags) {
   return run("PRAGMA synchronous = FULL");
 }
 
-bool Sqlite::can_write() const { return db_ != nullptr && sqlite3_db_readonly(db_, "main") == 0; }
+bool Sqlite::can_write() const { return db_ != nullptr && !is_copy_ && sqlite3_db_readonly(db_, "main") == 0; }
 
 void Sqlite::close() {
   for (const auto& [sql, statement] : std::exchange(prepared_, {})) sqlite3_finalize(statement);
   sqlite3_close(std::exchange(db_, nullptr));
+  is_copy_ = false;
 }
 
 Error Sqlite::last_error() const {
@@ -101,7 +132,7 @@ Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values,
 
 Result<Bytes> Sqlite::image() {
   sqlite3_int64 size = 0;
-  const std::unique_ptr<unsigned char, void (*)(void*)> pages(sqlite3_serialize(db_, "main", &size, 0), sqlite3_free);
+  const Pages pages(sqlite3_serialize(db_, "main", &size, 0), sqlite3_free);
   if (!pages) return fail(last_error());
   const auto* first = reinterpret_cast<const std::byte*>(pages.get());
   return Bytes(first, first + size);

@@ -37,7 +37,8 @@ class Sqlite {
   Sqlite(const Sqlite&) = delete;
   ~Sqlite() { close(); }
 
-  // Opens the database. On a full disk it may be opened read-only (see can_write()).
+  // Opens the database. On a full disk, this object may get only a read-only copy, which lacks later commits. It must
+  // then be opened again for each use (see can_write()).
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const;
 
@@ -52,11 +53,13 @@ class Sqlite {
 
  private:
   Status open_as(const std::string& name, int flags);
+  Status open_copy();
   void close();
   Error last_error() const;
 
   std::string file_;
   sqlite3* db_ = nullptr;
+  bool is_copy_ = false;
   uint64_t commits_ = 0;
   std::map<std::string, sqlite3_stmt*> prepared_;
 };
