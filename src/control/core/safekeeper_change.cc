@@ -169,10 +169,14 @@ Status abort_replacement(state::Cluster& cluster, const SafekeeperReplaceOptions
 }
 
 Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    config.find_safekeeper(id)->role = SafekeeperRole::kRetired;
-    return {};
-  }));
+  {
+    // A command may be starting it. The lock ends before the stop, which takes long if the safekeeper hangs.
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+      config.find_safekeeper(id)->role = SafekeeperRole::kRetired;
+      return {};
+    }));
+  }
   HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
   if (process::running_pid(daemon.files.pid_file))
     HELIUM_TRY(node::stop_daemons({std::move(daemon)}, node::StopMode::kFast));

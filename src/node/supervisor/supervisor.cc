@@ -165,8 +165,14 @@ void Supervisor::reconcile() {
   }
   const std::set<pid_t> signaled = std::exchange(stopping_, {});
   for (const auto& [pid_file, pid] : unwanted) {
+    if (signaled.contains(pid)) {
+      stopping_.insert(pid);
+      continue;
+    }
+    // A command that holds the lock may be starting this daemon, from the configuration before the change.
+    const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
+    if (!lock && lock.error().code == ErrorCode::kTimeout) continue;
     stopping_.insert(pid);
-    if (signaled.contains(pid)) continue;
     log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
     process::signal_daemon(pid_file, SIGTERM);
   }

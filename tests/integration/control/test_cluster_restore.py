@@ -1,8 +1,6 @@
 """The backup of the control plane's state, `helium cluster restore`, and `helium timeline recover` and `adopt`."""
 
 import datetime
-import fcntl
-import hashlib
 import itertools
 import json
 import os
@@ -320,10 +318,8 @@ def test_damaged_branches_can_be_skipped_and_do_not_spoil_later_backups(make_clu
 
 
 def recover_while_stopping(cluster, timeline_id, safekeeper):
-    """Stops the safekeeper after the command has found its copy. The timeline's lock (common/state/work_lock.cc) delays the command."""
-    offset = int.from_bytes(hashlib.sha256(f"timeline {timeline_id}".encode()).digest()[:8], "little") >> 2
-    with (cluster.repo / "work_locks").open("r+") as locks:
-        fcntl.lockf(locks, fcntl.LOCK_EX, 1, offset)
+    """Stops the safekeeper after the command has found its copy. The timeline's lock delays the command."""
+    with cluster.hold_work_lock(f"timeline {timeline_id}"):
         command = subprocess.Popen([cluster.bin / "helium", "timeline", "recover", "main", "--accept-loss"], stderr=subprocess.PIPE, text=True,
                                    env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)})
         assert any("other work on timeline" in line for line in command.stderr)

@@ -5,6 +5,8 @@ block of ports from a range below the kernel's ephemeral ports.
 """
 
 import contextlib
+import fcntl
+import hashlib
 import itertools
 import json
 import os
@@ -411,6 +413,13 @@ class Cluster:
     def hold_down(self, daemon):
         """Keeps helium_node from restarting the daemon after its next exit. A command that starts it ends this."""
         pathlib.Path(f"{self.pid_file(daemon)}.stopped").touch()
+
+    @contextlib.contextmanager
+    def hold_work_lock(self, name):
+        """Holds one of the locks of common/state/work_lock.cc, so that commands which need it wait."""
+        with (self.repo / "work_locks").open("r+") as locks:
+            fcntl.lockf(locks, fcntl.LOCK_EX, 1, int.from_bytes(hashlib.sha256(name.encode()).digest()[:8], "little") >> 2)
+            yield
 
     def start_control_to_crash(self, **crash):
         """Starts the control plane with these failpoints. It stays down after its crash."""

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 
 from harness.expected_logs import STORAGE_UNAVAILABLE
-from harness.cluster import wait_until
+from harness.cluster import pid_alive, wait_until
 
 pytestmark = pytest.mark.cold
 
@@ -270,6 +270,26 @@ def test_an_unfinished_replacement_is_undone(cluster):
     cluster.helium("safekeeper", "replace", "3", "5")
     check_members(cluster, [1, 2, 5])
     assert endpoint.value("SELECT count(*) FROM t") == 2
+
+
+@pytest.mark.long
+def test_a_safekeeper_is_not_retired_while_a_command_may_be_starting_it(cluster):
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.endpoint()
+    members = [cluster.pid(name) for name in ("sk1", "sk2", "sk3")]
+    for pid in members:
+        os.kill(pid, signal.SIGSTOP)  # The command must not finish before this test has the lock.
+    with subprocess.Popen([cluster.bin / "helium", "safekeeper", "replace", "3", "4"], cwd=cluster.dir,
+                          stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as command:
+        wait_until(cluster.pid_file("sk4").exists, 60, "the start of the new safekeeper", interval=0.01)
+        with cluster.hold_work_lock("the daemons"):
+            for pid in members:
+                os.kill(pid, signal.SIGCONT)
+            assert any("other work on the daemons" in line for line in command.stderr)
+            assert pid_alive(members[2])
+        message = command.stderr.read()
+    assert command.returncode == 0, message
+    assert not pid_alive(members[2])
 
 
 def test_invalid_replacement_requests_are_refused(cluster):

@@ -125,6 +125,7 @@ Status start_safekeeper(uint64_t id) {
   HELIUM_TRY(node::check_marker_allows_start(cluster));
   {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    HELIUM_TRY(cluster.refresh());  // It may have been retired while this command waited.
     HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
     if (cluster.config.find_safekeeper(id)->role == state::SafekeeperRole::kRetired)
       return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", id),
