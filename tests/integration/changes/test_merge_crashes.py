@@ -291,6 +291,36 @@ def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record
     for other in (source, third):
         open_merge(target, other).expect("failed", "the record of the earlier merge")
 
+    # The source may have brought changes of any other branch, so its deletion ends nothing.
+    cluster.helium("cluster", "confirm")
+    cluster.api("DELETE", source.path + "?hard_delete=true")
+    open_merge(third, target).expect("failed", "the record of the earlier merge")
+    later = target.child()
+    later.sql("INSERT INTO event VALUES (2)")
+    merge_all(later, target)
+    assert rows(target, EVENTS) == [(1,), (2,)]
+
+
+@LONG
+def test_rows_of_merges_without_records_that_are_harmless_stop_nothing(api):
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    old, purged = target.child(), target.child()
+    purged.sql("INSERT INTO event VALUES (1)")
+    merge_all(purged, target)
+    api("DELETE", purged.path + "?hard_delete=true")
+    wait_for_clean_up(target, snapshots=0)
+    old.sql("INSERT INTO event VALUES (2)")
+    merge_all(old, target)
+    assert rows(target, EVENTS) == [(1,), (2,)]
+
+    # A dump of another project brings such rows, whose positions can be later than those of this project.
+    target.sql("UPDATE helium.merges SET request_id = 'other-' || request_id, lsn = 'FF/0'")
+    new = target.child()
+    new.sql("INSERT INTO event VALUES (3)")
+    merge_all(new, target)
+    assert rows(target, EVENTS) == [(1,), (2,), (3,)]
+
 
 def find_child(pid, program):
     for task in pathlib.Path(f"/proc/{pid}/task").iterdir():

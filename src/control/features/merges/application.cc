@@ -37,10 +37,15 @@ Result<json> check_base(jobs::Job& job, state::Cluster& cluster, const MergeRequ
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
   if (now.timeline != plan.target_timeline) return fail(target_was_replaced(request));
   HELIUM_ASSIGN(const Head head, live_head(job, now, target, log));
-  HELIUM_ASSIGN(const MergeBase base,
-                choose_merge_base(job, {source, plan.in_source}, head, target.login, request.choices));
+  Result<MergeBase> base = choose_merge_base(job, {source, plan.in_source}, head, target.login, request.choices);
+  if (!base) {
+    // The plan lacks the source's rows without a record. They excuse the same rows of the target, as after a dump of
+    // another project was loaded.
+    HELIUM_ASSIGN(const Head with_rows, read_head(job, source, target.login));
+    HELIUM_ASSIGN(base, choose_merge_base(job, with_rows, head, target.login, request.choices));
+  }
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, request.tenant));
-  if (lineage_of(*tenant, base.state) == lineage_of(*tenant, plan.base))
+  if (lineage_of(*tenant, base->state) == lineage_of(*tenant, plan.base))
     return json{{"expected_previous", log.last_request_id}};
   return fail(kObjectConflict, "the merge base has changed, because another merge into the target came first",
               "Update the merge request, and review it again.");

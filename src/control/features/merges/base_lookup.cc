@@ -30,11 +30,12 @@ bool adds_nothing(jobs::Job& job, const state::TenantConfig& tenant, const Merge
          changes->at("late_transactions") == 0;
 }
 
-Error unclear_base(std::string reason, std::string_view advice) {
-  return {.code = kNotAllowed,
-          .message = "the merge is refused, because " + reason,
-          .hint = fmt::format(
-              "{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.", advice)};
+Error refusal_for(const UnclearBase& unclear) {
+  return {
+      .code = kNotAllowed,
+      .message = "the merge is refused, because " + unclear.reason,
+      .hint = fmt::format("{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.",
+                          unclear.advice)};
 }
 
 // Removes the forged rows of a head, which were read through `connection`. A remaining row proves that its merge has
@@ -86,11 +87,13 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
   const bool accepts_unclear_base = choices.accepted.contains(kUnclearBase);
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   HELIUM_ASSIGN(const std::vector<MergeRecord> records, records_of_database(*cluster, job.tenant(), login.database));
+  // These are read after the records, so that none is missed while it is removed.
+  HELIUM_ASSIGN(const std::set<std::string> removed, load_removed_record_ids(*cluster, job.tenant()));
   HELIUM_TRY(cluster->refresh());  // The timelines must be at least as new as the records.
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, job.tenant()));
   if (!jobs::find_fork(*tenant, source.state, target.state))
     return fail(kNotAllowed, "the two branches have no common history");
-  MergeBases bases = find_merge_bases(*tenant, records, source, target);
+  MergeBases bases = find_merge_bases(*tenant, records, removed, source, target);
   if (choices.planted_bug == "ignores_earlier_merges")
     bases = {.lowest = {bases.fork}, .fork = bases.fork, .overlapping_request_id = ""};
   for (size_t i = bases.lowest.size(); i-- > 0 && bases.lowest.size() > 1;) {
@@ -100,25 +103,8 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
       bases.lowest.erase(bases.lowest.begin() + i);
   }
 
-  if (bases.lowest.size() > 1 && !accepts_unclear_base) {
-    std::vector<std::string> names;
-    for (const MergeBase& each : bases.lowest)
-      names.push_back(each.request_id.empty() ? "their fork" : "the source of " + each.request_id);
-    return fail(unclear_base(fmt::format("the branches have several merge bases: {}", fmt::join(names, ", ")),
-                             "Make the remaining changes on a new branch of the target."));
-  }
-  if (!bases.overlapping_request_id.empty() && !accepts_unclear_base) {
-    return fail(unclear_base(fmt::format("one branch got a part of a third one through {}, and the other may have got "
-                                         "the same changes by another way",
-                                         bases.overlapping_request_id),
-                             "Merge all of that third branch into both first."));
-  }
-  if (const std::string& id = bases.lowest[0].unrecorded_request_id; !id.empty() && !accepts_unclear_base) {
-    return fail(unclear_base(
-        fmt::format("the record of the earlier merge {} is no longer stored, or is for another name of the database",
-                    id),
-        "Make the remaining changes on a new branch of the target."));
-  }
+  if (const std::optional<UnclearBase> unclear = find_unclear_base(bases); unclear && !accepts_unclear_base)
+    return fail(refusal_for(*unclear));
   if (accepts_unclear_base) bases.lowest.push_back(bases.fork);
   for (MergeBase& base : bases.lowest) {
     const Result<jobs::State> leased = jobs::lease_state(*cluster, base.state);
@@ -130,8 +116,7 @@ Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const He
                 "--base-with SOURCE' for its branches first.");
   }
   return fail(
-      unclear_base("the merge base is no longer stored: its branch was deleted, or it has left the restore window",
-                   "Make the remaining changes on a new branch of the target."));
+      refusal_for({"the merge base is no longer stored: its branch was deleted, or it has left the restore window"}));
 }
 
 }  // namespace helium::merges

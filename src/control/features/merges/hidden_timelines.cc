@@ -145,7 +145,8 @@ Status remove_unneeded_timelines(control::Engine& engine, state::Cluster& cluste
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, id));
   HELIUM_ASSIGN(std::vector<MergeRecord> records, load_merge_records(cluster, id));
-  HELIUM_TRY(remove_merge_records(cluster, plan_retention(*tenant, std::move(records)).obsolete_records));
+  HELIUM_TRY(remove_merge_records(cluster, id, plan_retention(*tenant, std::move(records)).obsolete_records));
+  HELIUM_ASSIGN(tenant, find_project(cluster, id));  // The removal has reloaded the cluster.
 
   const auto is_candidate = [&](const state::TimelineConfig& each) {
     return control::is_hidden_snapshot(each.branch) && !control::is_adopted_copy(each.branch) &&

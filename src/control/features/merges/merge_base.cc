@@ -1,5 +1,7 @@
 #include "control/features/merges/merge_base.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <deque>
 #include <list>
@@ -87,6 +89,7 @@ class Ancestry {
     return reach_.contains(state.timeline) && reach_.at(state.timeline).lsn >= state.lsn;
   }
   bool has(const MergeRecord& record) const { return merges_.contains(&record); }
+  const std::set<const MergeRecord*>& merges() const { return merges_; }
   const std::map<TimelineId, Reach>& reach() const { return reach_; }  // the last ancestor on each timeline
 
  private:
@@ -142,21 +145,24 @@ jobs::State retained_name(const state::TenantConfig& tenant, const jobs::State& 
 std::vector<std::pair<jobs::State, const MergeRecord*>> find_partly_merged_states(const RecordsById& records,
                                                                                   const Ancestry& own,
                                                                                   const Ancestry& other) {
-  std::vector<std::pair<const MergeRecord*, const MergeRecord*>> queue;  // a merge, and the one that has passed it on
+  struct Part {
+    const MergeRecord *taken_by, *passed_on_by;
+  };
+  std::vector<Part> queue;
   std::set<const MergeRecord*> queued;
   for (const auto& [id, record] : records)
     if (!record.origin.empty() && own.has(record) && !other.has(record) && queued.insert(&record).second)
       queue.emplace_back(&record, &record);
   std::vector<std::pair<jobs::State, const MergeRecord*>> states;
   for (size_t i = 0; i < queue.size(); ++i) {
-    const auto [part, last] = queue[i];
-    const Ancestry origin(records, part->origin, part->in_origin);
+    const Part part = queue[i];
+    const Ancestry origin(records, part.taken_by->origin, part.taken_by->in_origin);
     for (const auto& [timeline, reach] : origin.reach())
-      states.push_back({{part->origin[0].tenant, timeline, reach.lsn}, last});
+      states.push_back({{part.taken_by->origin[0].tenant, timeline, reach.lsn}, part.passed_on_by});
     for (const auto& [id, record] : records) {
       if (!record.origin.empty() && origin.has(record) && !origin.has(record.origin[0]) && !other.has(record) &&
           queued.insert(&record).second)
-        queue.emplace_back(&record, last);
+        queue.emplace_back(&record, part.passed_on_by);
     }
   }
   return states;
@@ -239,7 +245,25 @@ std::vector<MergeRow> find_unrecorded_rows(const state::TenantConfig& tenant, co
   return rows;
 }
 
-// Returns a merge of `own` whose record is missing although it is needed. That is the case if a branch has history of
+// Returns the merges of a head whose records were lost, including those that accepted merges have brought.
+std::set<std::string> find_lost_merges(const RecordsById& records, const std::set<std::string>& removed,
+                                       const Head& head, const Ancestry& ancestry) {
+  constexpr size_t kIdBytesMax = 64;  // A longer id is not from Helium, and must not get into a record.
+  std::set<std::string> lost;
+  for (const MergeRow& row : head.rows)
+    if (!records.contains(row.request_id) && !removed.contains(row.request_id) && row.request_id.size() <= kIdBytesMax)
+      lost.insert(row.request_id);
+  for (const MergeRecord* each : ancestry.merges()) lost.insert_range(each->lost);
+  return lost;
+}
+
+// Returns some elements of `own` that `other` lacks. Any one of them stops a merge, so a record needs only a few.
+std::set<std::string> sample_difference(const std::set<std::string>& own, const std::set<std::string>& other) {
+  return own | std::views::filter([&](const std::string& id) { return !other.contains(id); }) | std::views::take(100) |
+         std::ranges::to<std::set>();
+}
+
+// Returns a merge of `own` whose record was removed although it is needed. That is the case if a branch has history of
 // its source, or if `other` has such a merge of the same source. Nothing tells what else that source had got, so it
 // does not matter which branch has the history.
 std::string find_unrecorded_merge(const state::TenantConfig& tenant, const RecordsById& records, const Ancestry& base,
@@ -262,12 +286,11 @@ std::string find_unrecorded_merge(const state::TenantConfig& tenant, const Recor
 bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
                            const std::set<TimelineId>& retained_history, const MergeRecord& record) {
   const Lineage of_target = lineage_of(tenant, {tenant.id, record.target_timeline, Lsn::max()});
-  return std::ranges::any_of(record.origin.empty() ? record.merged : record.origin, [&](const jobs::State& each) {
+  return std::ranges::any_of(record.source(), [&](const jobs::State& each) {
     if (lineage_has(of_target, each)) return false;
     const auto has_timeline = [&](const MergeRecord& other) {
       return other.target_timeline != record.target_timeline &&
-             std::ranges::count(other.origin.empty() ? other.merged : other.origin, each.timeline,
-                                &jobs::State::timeline) > 0;
+             std::ranges::count(other.source(), each.timeline, &jobs::State::timeline) > 0;
     };
     return retained_history.contains(each.timeline) || std::ranges::any_of(records, has_timeline);
   });
@@ -301,8 +324,8 @@ Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
   return lineage;
 }
 
-MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored, Head source,
-                            Head target) {
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored,
+                            const std::set<std::string>& removed, Head source, Head target) {
   for (Head* head : {&source, &target}) remove_forged_rows(tenant, stored, *head);
   RecordsById records;
   for (MergeRecord record : stored) {
@@ -351,9 +374,18 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
       if (base.unverified_request_id.empty()) base.unverified_request_id = in_target.tip->find_unverified_merge();
     }
   }
+  // Nothing tells what the source of a lost record had, so no base is clear unless both sides have that merge.
+  const std::set<std::string> source_lost = find_lost_merges(records, removed, source, of_source),
+                              target_lost = find_lost_merges(records, removed, target, of_target);
+  bases.fork.lost_in_source = sample_difference(source_lost, target_lost);
+  std::set<std::string> lost_in_one = sample_difference(target_lost, source_lost);
+  lost_in_one.insert_range(bases.fork.lost_in_source);
   for (Candidate& each : lowest) {
+    each.base.lost_in_source = bases.fork.lost_in_source;
     std::string& unrecorded = each.base.unrecorded_request_id;
-    unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
+    unrecorded = !lost_in_one.empty()
+                     ? *lost_in_one.begin()
+                     : find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
     if (unrecorded.empty())
       unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, source, target, of_target);
     bases.lowest.push_back(each.base);
@@ -367,6 +399,28 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
   return bases;
 }
 
+std::optional<UnclearBase> find_unclear_base(const MergeBases& bases) {
+  if (bases.lowest.size() > 1) {
+    std::vector<std::string> names;
+    for (const MergeBase& each : bases.lowest)
+      names.push_back(each.request_id.empty() ? "their fork" : "the source of " + each.request_id);
+    return UnclearBase{fmt::format("the branches have several merge bases: {}", fmt::join(names, ", "))};
+  }
+  if (!bases.overlapping_request_id.empty()) {
+    return UnclearBase{fmt::format("one branch got a part of a third one through {}, and the other may have got the "
+                                   "same changes by another way",
+                                   bases.overlapping_request_id),
+                       "Merge all of that third branch into both first."};
+  }
+  if (const std::string& id = bases.lowest.at(0).unrecorded_request_id; !id.empty()) {
+    UnclearBase unclear{fmt::format(
+        "the record of the earlier merge {} is no longer stored, or is for another name of the database", id)};
+    unclear.advice += " If a dump of another project has brought that row of helium.merges, delete the row instead.";
+    return unclear;
+  }
+  return std::nullopt;
+}
+
 bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id) {
   return std::ranges::none_of(tenant.timelines, [&](const state::TimelineConfig& each) {
     return each.branch.id == branch_id && !each.branch.is_purging;
@@ -376,18 +430,18 @@ bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch
 Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRecord> records) {
   std::ranges::sort(records, {}, &MergeRecord::merged_at);
   const std::set<TimelineId> retained_history = find_retained_history(tenant);
-  // A record matters while its history can reach the target by another way, or if it passes on one that matters.
-  // Targets are told apart by their timelines, because a reset or a restore can take a merge away from a branch.
+  // A record matters while its history can reach the target by another way, or if it passes on one that matters or
+  // was lost. Targets are told apart by their timelines, because a reset or a restore can take a merge away from a
+  // branch.
   std::map<std::string, const MergeRecord*> matters;
   for (const MergeRecord& each : records) {
     const auto is_passed_on = [&](const std::string& id) {
       if (!matters.contains(id)) return false;
       const MergeRecord& earlier = *matters[id];
       return earlier.target_timeline != each.target_timeline &&
-             !lineage_has(lineage_of(tenant, {tenant.id, each.target_timeline, Lsn::max()}),
-                          (earlier.origin.empty() ? earlier.merged : earlier.origin)[0]);
+             !lineage_has(lineage_of(tenant, {tenant.id, each.target_timeline, Lsn::max()}), earlier.source()[0]);
     };
-    if (!is_branch_gone(tenant, each.source_branch_id) ||
+    if (!is_branch_gone(tenant, each.source_branch_id) || !each.lost.empty() ||
         shares_merged_history(tenant, records, retained_history, each) ||
         std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))
       matters[each.request_id] = &each;

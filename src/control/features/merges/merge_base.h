@@ -8,10 +8,12 @@
 // Each merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record says which
 // state was merged. The row says that a state contains the merge, so a restore of a branch also restores its base.
 // Tenants can write rows, so a row moves the base only if it has a record, and its state descends from the merge's
-// target. Any other row can only stop a merge.
+// target. Any other row can only stop a merge. The id of a record stays when it is removed, so a row with neither shows
+// that control.db has lost its record.
 #pragma once
 
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -51,6 +53,7 @@ struct MergeRecord {
   Lineage merged{};                   // It is stored, because the timelines may be deleted.
   TimelineId snapshot{};              // The hidden snapshot of that state. It may no longer exist.
   std::set<std::string> contained{};  // The merges that the state has rows for.
+  std::set<std::string> lost{};       // as MergeBase::lost_in_source
   Identities to_target{};
   // These are set if the merge took only a part of its source, which is `origin`.
   Lineage origin{};
@@ -62,12 +65,14 @@ struct MergeRecord {
   MergeOutcome outcome = MergeOutcome::kCommitted;
   std::string signing_key{};  // The merge has signed the identities in its row with this. No tenant may see it.
 
+  // Returns the whole state of the source, also if the merge took only a part of it.
+  const Lineage& source() const { return origin.empty() ? merged : origin; }
   // Sets the outcome to kCommitted, and adds the identities that the merge has reported.
   void set_committed(const MergedIdentities& identities);
 };
 HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
                        (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
-                       (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
+                       (snapshot_timeline_id, snapshot), contained, lost, to_target, origin, in_origin, partial_effects,
                        to_origin, has_migration, outcome, signing_key)
 
 // What the row of a merge in helium.merges claims.
@@ -95,9 +100,11 @@ struct MergeBase {
   Identities to_source{}, to_target{};
   // A merge on the way to either side whose outcome is not kCommitted. If it is set, those identities are wrong.
   std::string unverified_request_id{};
-  // A merge that has a row on one side but no record. If it is set, a merge from this base could repeat its changes, or
-  // let a later one repeat them.
+  // A merge that only one side has, and that has no record. If it is set, a merge from this base could repeat its
+  // changes, or let a later one repeat them.
   std::string unrecorded_request_id{};
+  // The merges with a lost record that only the source has. If a user accepts this base, the target has them too.
+  std::set<std::string> lost_in_source{};
   // Those of the partial merges that this state has, and whose rest only one side has. The target's are the last, and
   // have the field "of_target".
   nlohmann::json partial_effects = nlohmann::json::array();
@@ -111,9 +118,16 @@ struct MergeBases {
   std::string overlapping_request_id;
 };
 
-// `records` are those of one database. The two states must have a fork.
-MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head source,
-                            Head target);
+// `records` are those of one database, and `removed` has the request ids of the records that plan_retention() has found
+// obsolete. The two states must have a fork.
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
+                            const std::set<std::string>& removed, Head source, Head target);
+
+// Says why a merge from the first of the lowest bases could repeat changes, and what the user can do instead.
+struct UnclearBase {
+  std::string reason, advice = "Make the remaining changes on a new branch of the target.";
+};
+std::optional<UnclearBase> find_unclear_base(const MergeBases& bases);
 
 // Returns true if the branch no longer exists, or can no longer be recovered.
 bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id);

@@ -19,11 +19,17 @@
 namespace helium::merges {
 namespace {
 
-enum class GraphBug { kNone, kPromotionForgetsAncestors, kDeletionRemovesRecords, kRowsAreIgnored };
+enum class GraphBug {
+  kNone,
+  kPromotionForgetsAncestors,
+  kDeletionRemovesRecords,
+  kRowsAreIgnored,
+  kLostRecordsCountAsRemoved,
+  kAcceptedMergeHidesLoss
+};
 
 class MergeModel {
  public:
-  // A history that loses records deletes no branch permanently, because a row names only the timeline of its source.
   MergeModel(uint64_t seed, GraphBug bug) : random_(seed), bug_(bug), loses_records_(seed % 4 == 0) {
     add_timeline(std::nullopt, "br-");
   }
@@ -111,13 +117,13 @@ class MergeModel {
     steps_ += fmt::format("move the branch of {} to {}\n", number_of(id), number_of(restored));
   }
   void delete_permanently(const TimelineId& id) {
-    if (loses_records_ || pick_branch() == id) return;  // One branch must stay.
+    if (pick_branch() == id) return;  // One branch must stay.
     state::Branch& branch = tenant_.find_timeline(id)->branch;
     branch.deleted = {1, 1};
     branch.is_purging = true;
     steps_ += fmt::format("delete {}\n", number_of(id));
     if (bug_ == GraphBug::kDeletionRemovesRecords)
-      std::erase_if(records_, [&](const MergeRecord& each) { return each.source_branch_id == branch.id; });
+      remove_records([&](const MergeRecord& each) { return each.source_branch_id == branch.id; });
   }
   void promote(const TimelineId& id) {
     const state::TimelineConfig promoted = *tenant_.find_timeline(id);
@@ -140,14 +146,22 @@ class MergeModel {
     return head;
   }
 
-  // Refuses what choose_merge_base() refuses.
+  Changes shared_changes(const Head& source, const Head& target) const {
+    Changes shared;
+    std::ranges::set_intersection(content_of(source.state).changes, content_of(target.state).changes,
+                                  std::inserter(shared, shared.end()));
+    return shared;
+  }
+
   std::optional<MergeBase> choose_base(const Head& source, const Head& target) const {
     if (!jobs::find_fork(tenant_, source.state, target.state)) return std::nullopt;
-    const MergeBases bases = find_merge_bases(tenant_, records_, source, target);
-    const MergeBase& base = bases.lowest.at(0);
-    if (bases.lowest.size() > 1 || !bases.overlapping_request_id.empty() || !base.unrecorded_request_id.empty() ||
-        tenant_.find_timeline(base.state.timeline) == nullptr)
-      return std::nullopt;
+    MergeBases bases = find_merge_bases(tenant_, records_, removed_, source, target);
+    MergeBase& base = bases.lowest.at(0);
+    // A user accepts the loss of a record after checking that the base is right.
+    if (loses_records_ && tenant_.find_timeline(base.state.timeline) &&
+        content_of(base.state).changes == shared_changes(source, target))
+      base.unrecorded_request_id.clear();
+    if (find_unclear_base(bases) || tenant_.find_timeline(base.state.timeline) == nullptr) return std::nullopt;
     return base;
   }
 
@@ -159,8 +173,8 @@ class MergeModel {
     const std::string request_id = fmt::format("mr-{}", ++last_merge_);
     steps_ += fmt::format("{}: merge {}{} into {} from {}@{}\n", request_id, is_partial ? "a part of " : "",
                           number_of(from), number_of(to), number_of(base->state.timeline), base->state.lsn.bytes());
-    Changes taken = content_of(source.state).changes, shared;
-    std::ranges::set_intersection(taken, content_of(target.state).changes, std::inserter(shared, shared.end()));
+    Changes taken = content_of(source.state).changes;
+    const Changes shared = shared_changes(source, target);
     if (content_of(base->state).changes != shared) return false;
     merges_after_merges += !base->request_id.empty();
 
@@ -171,7 +185,9 @@ class MergeModel {
                        .target_timeline = to,
                        .target_lsn = target.state.lsn,
                        .merged_at = last_merge_,
-                       .contained = source.contained};
+                       .contained = source.contained,
+                       .lost = base->lost_in_source};
+    if (bug_ == GraphBug::kAcceptedMergeHidesLoss) record.lost.clear();
     jobs::State merged = source.state;
     if (is_partial) {
       std::erase_if(taken, [&](int change) { return !shared.contains(change) && pick(2) == 0; });
@@ -186,19 +202,25 @@ class MergeModel {
     Content& result = commit(to);
     result.changes.insert_range(taken);
     result.rows.push_back({request_id, Lsn(target.state.lsn.bytes() + 1), source.state});
-    if (loses_records_ && pick(4) == 0)
+    if (loses_records_ && pick(4) == 0) {
       steps_ += "lose its record\n";
-    else
+      if (bug_ == GraphBug::kLostRecordsCountAsRemoved) removed_.insert(request_id);
+    } else {
       records_.push_back(std::move(record));
+    }
     return true;
+  }
+
+  void remove_records(const auto& is_obsolete) {
+    removed_.insert_range(records_ | std::views::filter(is_obsolete) | std::views::transform(&MergeRecord::request_id));
+    std::erase_if(records_, is_obsolete);
   }
 
   // Does what remove_unneeded_timelines() and the housekeeper do.
   void clean_up() {
     const Retention retention = plan_retention(tenant_, records_);
-    std::erase_if(records_, [&](const MergeRecord& each) {
-      return std::ranges::contains(retention.obsolete_records, each.request_id);
-    });
+    remove_records(
+        [&](const MergeRecord& each) { return std::ranges::contains(retention.obsolete_records, each.request_id); });
     for (const std::string& id : retention.obsolete_records) steps_ += fmt::format("remove {}\n", id);
     for (state::TimelineConfig& each : tenant_.timelines.change_all()) {
       if (!control::is_hidden_snapshot(each.branch) || retention.snapshots.contains(each.id)) continue;
@@ -214,6 +236,7 @@ class MergeModel {
   const bool loses_records_;
   state::TenantConfig tenant_;
   std::vector<MergeRecord> records_;
+  std::set<std::string> removed_;
   std::map<TimelineId, std::map<Lsn, Content>> history_;  // of every timeline that has existed, with what it inherits
   int last_change_ = 0, last_merge_ = 0;
   std::string steps_;
@@ -234,7 +257,8 @@ TEST(MergeModel, EveryBaseHasTheChangesThatBothSidesHave) {
 
 TEST(MergeModel, FindsPlantedBugs) {
   for (const GraphBug bug :
-       {GraphBug::kPromotionForgetsAncestors, GraphBug::kDeletionRemovesRecords, GraphBug::kRowsAreIgnored}) {
+       {GraphBug::kPromotionForgetsAncestors, GraphBug::kDeletionRemovesRecords, GraphBug::kRowsAreIgnored,
+        GraphBug::kLostRecordsCountAsRemoved, GraphBug::kAcceptedMergeHidesLoss}) {
     const auto fails = [&](int seed) { return !MergeModel(seed, bug).run().empty(); };
     EXPECT_TRUE(std::ranges::any_of(std::views::iota(0, 5000), fails)) << "bug " << std::to_underlying(bug);
   }

@@ -48,7 +48,7 @@ class MergeGraph : public testing::Test {
     tenant_.timelines.erase_if([&](const state::TimelineConfig& each) { return each.id == id; });
   }
   MergeBases bases(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
-    return find_merge_bases(tenant_, records_, {at(source, 1000), in_source}, {at(target, 1000), in_target});
+    return find_merge_bases(tenant_, records_, {}, {at(source, 1000), in_source}, {at(target, 1000), in_target});
   }
   // Returns "REQUEST@LSN" for each lowest common ancestor of the newest states of the two timelines.
   std::string base(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
@@ -222,9 +222,11 @@ TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
 }
 
 TEST_F(MergeGraph, ARowWithoutARecordIsReportedWhileChangesOfItsSourceCanArriveAgain) {
+  Ids removed{"a", "b", "c", "d"};
   const auto unrecorded = [&](TimelineId source, std::vector<MergeRow> of_source, std::vector<MergeRow> of_main,
                               Ids in_main = {}) {
-    return find_merge_bases(tenant_, records_, {at(source, 1000), {}, of_source}, {at(main_, 1000), in_main, of_main})
+    return find_merge_bases(tenant_, records_, removed, {at(source, 1000), {}, of_source},
+                            {at(main_, 1000), in_main, of_main})
         .lowest.at(0)
         .unrecorded_request_id;
   };
@@ -246,6 +248,15 @@ TEST_F(MergeGraph, ARowWithoutARecordIsReportedWhileChangesOfItsSourceCanArriveA
 
   merge_part("e", dev_, 300, main_);
   EXPECT_EQ(unrecorded(dev_, {}, {lost, {"e", Lsn(160), at(dev_, 300)}}, {"e"}), "");
+
+  // Nothing tells what the source of a lost record had.
+  removed.erase("c");
+  EXPECT_EQ(unrecorded(add(main_, 120), {}, {{"c", Lsn(150), at(gone, 200)}}), "c");
+  // A fork can be later than the insertion of the row, but earlier than its commit.
+  EXPECT_EQ(unrecorded(add(main_, 400), {}, {{"c", Lsn(399), at(gone, 200)}}), "c");
+  // A later merge of a part of the same source does not replace it.
+  removed.erase("a");
+  EXPECT_EQ(unrecorded(dev_, {}, {lost, {"e", Lsn(160), at(dev_, 300)}}, {"e"}), "a");
 }
 
 TEST_F(MergeGraph, ARowWithoutARecordDoesNotMoveTheBase) {

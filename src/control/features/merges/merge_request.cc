@@ -145,6 +145,7 @@ MergeRecord record_of(const MergeRequest& request) {
                      .merged = plan.source_lineage,
                      .snapshot = plan.snapshot,
                      .contained = plan.in_source,
+                     .lost = plan.lost_in_source,
                      .outcome = request.may_have_committed ? MergeOutcome::kPending : MergeOutcome::kUnknown,
                      .signing_key = request.signing_key};
   if (request.is_partial_merge()) {

@@ -50,6 +50,7 @@ struct Plan {
   TimelineId snapshot{};         // The hidden snapshot that retains `source`. Unset for an undo.
   Lineage source_lineage{};
   std::set<std::string> in_source{}, in_base{};  // as Head::contained
+  std::set<std::string> lost_in_source{};        // as in MergeBase
   std::string base_branch_id{};
   std::string base_request_id{};  // The merge that has taken the base. Empty for the fork and for an undo.
   uint64_t reverted_xid = 0;      // It is set for the undo of one transaction.
@@ -67,9 +68,9 @@ struct Plan {
   bool has_schema_changes = false;  // in that diff
 };
 HELIUM_REQUIRED_FIELDS(Plan, source, base, (target_timeline_id, target_timeline), (snapshot_timeline_id, snapshot),
-                       target_lsn, source_lineage, in_source, in_base, base_branch_id, base_request_id, reverted_xid,
-                       is_base_in_target, fork, to_source, to_target, partial_effects, rules, copy, diff_id,
-                       has_schema_changes)
+                       target_lsn, source_lineage, in_source, in_base, lost_in_source, base_branch_id, base_request_id,
+                       reverted_xid, is_base_in_target, fork, to_source, to_target, partial_effects, rules, copy,
+                       diff_id, has_schema_changes)
 
 // The SQL that helium_diff has generated. It runs before and after the rows are written.
 struct Scripts {

@@ -1,5 +1,7 @@
 #include "control/features/merges/merge_store.h"
 
+#include <ranges>
+
 #include "control/core/branch_rules.h"
 #include "control/core/events/events.h"
 #include "control/store/documents.h"
@@ -9,6 +11,7 @@ namespace {
 
 constexpr const char* kRequestKind = "merge_request";
 constexpr const char* kRecordKind = "merge_record";
+constexpr const char* kRemovedRecordKind = "removed_merge_record";
 constexpr const char* kRulesKind = "merge_rules";
 constexpr size_t kClosedRequestBytesMax = 64 << 10;
 
@@ -45,7 +48,7 @@ Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   request.updated_at = state::unix_millis();
   // Only the record of a merge needs these lists, which can be long.
   if (Plan* plan = request.plan && !request.is_open() ? &*request.plan : nullptr) {
-    plan->in_source = plan->in_base = {};
+    plan->in_source = plan->in_base = plan->lost_in_source = {};
     plan->partial_effects = plan->copy.partial_effects = json::array();
     plan->to_source = plan->to_target = plan->copy.to_source = plan->copy.to_base = {};
   }
@@ -183,10 +186,22 @@ Status complete_merge_record(state::Cluster& cluster, TenantId tenant, const std
   });
 }
 
-Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids) {
-  std::vector<state::Document> removals;
-  for (const std::string& id : request_ids) removals.push_back({kRecordKind, id});
-  return removals.empty() ? Status() : cluster.state().put(removals);
+Status remove_merge_records(state::Cluster& cluster, TenantId tenant, const std::vector<std::string>& request_ids) {
+  if (request_ids.empty()) return {};
+  return cluster.update(tenant, [&](state::ClusterConfig& config) -> Status {
+    if (config.find_tenant(tenant) == nullptr) return fail(kObjectNotFound, "project not found");
+    for (const std::string& id : request_ids) {
+      cluster.stage({kRecordKind, id});
+      cluster.stage({kRemovedRecordKind, id, to_string(tenant), "{}"});
+    }
+    return {};
+  });
+}
+
+Result<std::set<std::string>> load_removed_record_ids(const state::Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents,
+                cluster.state().list(kRemovedRecordKind, to_string(tenant)));
+  return documents | std::views::transform(&state::Document::id) | std::ranges::to<std::set>();
 }
 
 Result<json> load_merge_rules(const state::Cluster& cluster, const TenantId& tenant) {

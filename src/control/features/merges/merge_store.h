@@ -45,7 +45,9 @@ Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluste
 // Stores that a merge with an unknown outcome has committed. It does nothing if its record is gone or says so already.
 Status complete_merge_record(state::Cluster& cluster, TenantId tenant, const std::string& request_id,
                              const MergedIdentities& identities);
-Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids);
+// Removes the records but retains their ids, until the project is purged. That tells them from lost records.
+Status remove_merge_records(state::Cluster& cluster, TenantId tenant, const std::vector<std::string>& request_ids);
+Result<std::set<std::string>> load_removed_record_ids(const state::Cluster& cluster, const TenantId& tenant);
 
 // The project's rules for columns: an array of objects with "table", "column" and "rule".
 Result<json> load_merge_rules(const state::Cluster& cluster, const TenantId& tenant);

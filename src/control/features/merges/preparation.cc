@@ -45,6 +45,7 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   plan.target_lsn = now.lsn;
   plan.in_source = source.contained;
   plan.in_base = std::move(base.contained);
+  plan.lost_in_source = std::move(base.lost_in_source);
   plan.base_request_id = base.request_id;
   plan.base_branch_id = base.is_in_target && !base.is_in_source ? request.target_branch_id : request.source_branch_id;
   plan.is_base_in_target = base.is_in_target;
