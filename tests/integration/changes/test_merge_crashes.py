@@ -293,6 +293,7 @@ def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record
 
     # The source may have brought changes of any other branch, so its deletion ends nothing.
     cluster.helium("cluster", "confirm")
+    cluster.expect_log("operation will be retried.*is a branch of timeline")  # The state lacks the merge's snapshot too.
     cluster.api("DELETE", source.path + "?hard_delete=true")
     open_merge(third, target).expect("failed", "the record of the earlier merge")
     later = target.child()
