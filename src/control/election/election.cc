@@ -170,6 +170,8 @@ class Follower {
                               node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
     Election& self = own_election();
     const ElectionClock::time_point begin = ElectionClock::now();
+    // If this process has started on a full disk, it has only a read-only copy.
+    if (!self.replica.can_write()) HELIUM_TRY(self.replica.open(self.dir / "control.db", false));
     HELIUM_ASSIGN(const state::Revision revision, self.replica.revision());
     HELIUM_ASSIGN(const etcd::LogStatus status, etcd::read_status(client_));
     // catch_up() returns the error for a replica that is ahead of etcd.

@@ -15,7 +15,22 @@ namespace {
 
 constexpr int kPauseMicros = 500, kPauses = 60'000, kOpenAttempts = 2'000;
 
-using Pages = std::unique_ptr<unsigned char, void (*)(void*)>;
+using Connection = std::unique_ptr<sqlite3, int (*)(sqlite3*)>;
+
+// Unlike sqlite3_serialize(), this fails if a page cannot be read. `file` is for the message.
+Result<Connection> copy_into_memory(sqlite3* source, const std::string& file) {
+  sqlite3* opened = nullptr;
+  int code = sqlite3_open_v2(":memory:", &opened, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
+  Connection copy(opened, sqlite3_close);
+  if (code == SQLITE_OK) {
+    sqlite3_backup* const backup = sqlite3_backup_init(opened, "main", source, "main");
+    code = backup != nullptr ? sqlite3_backup_step(backup, -1) : sqlite3_errcode(opened);
+    sqlite3_backup_finish(backup);
+  }
+  if (code != SQLITE_DONE)
+    return fail(ErrorCode::kIo, fmt::format("could not copy '{}': {}", file, sqlite3_errstr(code)));
+  return copy;
+}
 
 }  // namespace
 
@@ -48,20 +63,11 @@ Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
 
 Status Sqlite::open_copy() {
   HELIUM_TRY(open_as("file:" + percent_encode(file_) + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI));
-  sqlite3_int64 size = 0;
-  Pages pages(nullptr, sqlite3_free);
-  HELIUM_TRY(transaction(/*writes=*/false, [&]() -> Status {
-    pages.reset(sqlite3_serialize(db_, "main", &size, 0));
-    return pages && size > 0 ? Status() : fail(last_error());
-  }));
-  // A database in memory cannot have a WAL. These bytes of the header select it (https://sqlite.org/fileformat.html).
-  pages.get()[18] = pages.get()[19] = 1;
-  HELIUM_TRY(open_as(":memory:", SQLITE_OPEN_READWRITE));
-  if (sqlite3_deserialize(db_, "main", pages.release(), size, size,
-                          SQLITE_DESERIALIZE_FREEONCLOSE | SQLITE_DESERIALIZE_READONLY) != SQLITE_OK)
-    return fail(last_error());
+  HELIUM_ASSIGN(Connection copy, copy_into_memory(db_, file_));
+  close();
+  db_ = copy.release();
   is_copy_ = true;
-  return {};
+  return run("PRAGMA query_only = ON");
 }
 
 Status Sqlite::open_as(const std::string& name, int flags) {
@@ -131,9 +137,11 @@ Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values,
 }
 
 Result<Bytes> Sqlite::image() {
+  HELIUM_ASSIGN(const Connection copy, copy_into_memory(db_, file_));
   sqlite3_int64 size = 0;
-  const Pages pages(sqlite3_serialize(db_, "main", &size, 0), sqlite3_free);
-  if (!pages) return fail(last_error());
+  const std::unique_ptr<unsigned char, void (*)(void*)> pages(sqlite3_serialize(copy.get(), "main", &size, 0),
+                                                              sqlite3_free);
+  if (!pages) return fail(ErrorCode::kIo, fmt::format("could not copy '{}': out of memory", file_));
   const auto* first = reinterpret_cast<const std::byte*>(pages.get());
   return Bytes(first, first + size);
 }

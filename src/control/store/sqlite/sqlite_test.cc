@@ -76,5 +76,14 @@ TEST_F(FullDiskDatabase, TheSameProcessWritesWhenThereIsSpaceAgain) {
   })));
 }
 
+TEST_F(FullDiskDatabase, ItsImageStillUsesAWriteAheadLog) {
+  EXPECT_TRUE(succeeds(start_on_full_disk([&] {
+    constexpr size_t kWriteVersionOffset = 18;  // https://sqlite.org/fileformat.html
+    Sqlite db;
+    const Result<Bytes> image = db.open(file_, /*may_create=*/false) ? db.image() : Bytes();
+    return image && image->size() > kWriteVersionOffset && (*image)[kWriteVersionOffset] == std::byte{2};
+  })));
+}
+
 }  // namespace
 }  // namespace helium::state
