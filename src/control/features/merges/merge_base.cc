@@ -253,7 +253,15 @@ std::set<std::string> find_lost_merges(const RecordsById& records, const std::se
   for (const MergeRow& row : head.rows)
     if (!records.contains(row.request_id) && !removed.contains(row.request_id) && row.request_id.size() <= kIdBytesMax)
       lost.insert(row.request_id);
-  for (const MergeRecord* each : ancestry.merges()) lost.insert_range(each->lost);
+  for (const MergeRecord* each : ancestry.merges()) {
+    // The record of a renamed database only seems lost, until it is removed.
+    auto brought = each->lost | std::views::filter([&](const std::string& id) { return !removed.contains(id); });
+    // A partial merge has brought an unknown part of them, so it counts as a loss of its own.
+    if (each->origin.empty())
+      lost.insert_range(brought);
+    else if (!brought.empty())
+      lost.insert(each->request_id);
+  }
   return lost;
 }
 
@@ -455,7 +463,7 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
     const size_t position = each.outcome == MergeOutcome::kCommitted ? committed++ : committed + unknown++;
     const bool is_contained = !is_branch_gone(tenant, each.target_branch_id) || passed_on.contains(each.request_id) ||
                               retained_history.contains(each.target_timeline);
-    if (position >= kRecordsPerPair || !is_contained || !matters.contains(each.request_id)) {
+    if ((position >= kRecordsPerPair && each.lost.empty()) || !is_contained || !matters.contains(each.request_id)) {
       retention.obsolete_records.push_back(each.request_id);
       continue;
     }

@@ -259,6 +259,27 @@ TEST_F(MergeGraph, ARowWithoutARecordIsReportedWhileChangesOfItsSourceCanArriveA
   EXPECT_EQ(unrecorded(dev_, {}, {lost, {"e", Lsn(160), at(dev_, 300)}}, {"e"}), "a");
 }
 
+TEST_F(MergeGraph, OnlyAWholeMergePassesALostMergeOn) {
+  const TimelineId gone{{9, 9}}, other = add(main_, 100);
+  const MergeRow lost{"lost", Lsn(150), at(gone, 200)};
+  const auto unrecorded = [&](const Head& source, const Head& target, const Ids& removed = {}) {
+    return find_merge_bases(tenant_, records_, removed, source, target).lowest.at(0).unrecorded_request_id;
+  };
+  const Head main{at(main_, 1000), {}, {lost}}, dev{at(dev_, 1000), {"a"}};
+  merge("a", main_, 200, dev_).lost = {"lost"};
+  EXPECT_EQ(unrecorded(main, dev), "");
+  EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev), "lost");
+  EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev, /*removed=*/{"lost"}), "");
+
+  for (size_t i = 0; i < kRecordsPerPair; ++i) merge(std::to_string(i), main_, 200, dev_);
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
+
+  records_.clear();
+  merge_part("a", main_, 200, dev_);
+  records_.back().lost = {"lost"};
+  EXPECT_EQ(unrecorded(main, dev), "lost");
+}
+
 TEST_F(MergeGraph, ARowWithoutARecordDoesNotMoveTheBase) {
   EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100");
 }

@@ -191,6 +191,9 @@ Status change_choices(MergeRequest& request, Choices choices) {
     request.plan->copy = {};
     request.plan->diff_id.clear();
   }
+  // Only the preparation of a plan checks the base with all rows of both sides.
+  if (request.choices.accepted.contains(kUnclearBase) && !choices.accepted.contains(kUnclearBase))
+    request.needs_new_plan = true;
   request.choices = std::move(choices);
   ++request.revision;
   begin_run(request, kPreparing);

@@ -81,6 +81,14 @@ TEST_F(MergeRequests, AnUpdateThatChangesNothingKeepsTheApproval) {
   EXPECT_TRUE(request_.is_approved());
 }
 
+TEST_F(MergeRequests, TheBaseIsChosenAgainWhenAnUnclearOneIsNoLongerAccepted) {
+  request_.choices.accepted = {kUnclearBase};
+  prepare();
+  ASSERT_FALSE(request_.needs_new_plan);
+  ASSERT_TRUE(change_choices(request_, {}));
+  EXPECT_TRUE(request_.needs_new_plan);
+}
+
 TEST_F(MergeRequests, AResolutionWithoutAConflictCannotBeApproved) {
   request_.choices.resolutions = {{"gone", {"1", "edit"}}, {"used", {"1", "source"}}};
   prepare();
