@@ -199,13 +199,17 @@ Status Tenant::bring_shards_in_step(std::optional<TimelineId> next_promotion) {
   if (map.phase != SplitPhase::kNone)
     return fail(ErrorCode::kUnavailable, "the project is being split", "Try again when the split has ended.");
   std::vector<TimelineUpdate> wanted;
+  const auto add_uploaded = [&](const TimelineEntry& entry) -> Status {
+    HELIUM_ASSIGN(const auto timeline, find(entry.id.timeline));
+    if (!timeline->store()->remote().uploaded_summary()) HELIUM_TRY(timeline->store()->remote().upload());
+    wanted.push_back({{entry.id.timeline, entry.ancestor_id, timeline->start_lsn(), map.count()}});
+    return {};
+  };
   for (const TimelineEntry& entry : timelines()) {
     // The damage that a rebuild repairs may prevent an upload.
     if (const MutexLock lock(mutex_); being_rebuilt_.contains(entry.id.timeline)) continue;
     if (is_withheld(entry.id.timeline)) continue;
-    HELIUM_ASSIGN(const auto timeline, find(entry.id.timeline));
-    if (!timeline->store()->remote().uploaded_summary()) HELIUM_TRY(timeline->store()->remote().upload());
-    wanted.push_back({{entry.id.timeline, entry.ancestor_id, timeline->start_lsn(), map.count()}});
+    if (Status added = add_uploaded(entry); !added && !was_deleted(entry.id.timeline)) return added;
   }
   HELIUM_TRY(update_other_shards(Urgency::kAlways, next_promotion));
   std::erase_if(wanted, [&](const TimelineUpdate& each) { return !find_entry(each.description.id); });

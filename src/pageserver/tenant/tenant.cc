@@ -349,13 +349,23 @@ Status Tenant::check_all_in_store() const {
 
 Status Tenant::upload() {
   HELIUM_TRY(check_active());
+  const auto flush_and_upload = [](Timeline& timeline) -> Status {
+    HELIUM_TRY(timeline.checkpoint());
+    return timeline.store()->remote().uploaded_lsn() != timeline.disk_consistent_lsn()
+               ? timeline.store()->remote().upload()
+               : Status();
+  };
   for (const TimelineEntry& entry : timelines()) {
     if (!entry.timeline) continue;
-    HELIUM_TRY(entry.timeline->checkpoint());
-    if (entry.timeline->store()->remote().uploaded_lsn() != entry.timeline->disk_consistent_lsn())
-      HELIUM_TRY(entry.timeline->store()->remote().upload());
+    if (Status done = flush_and_upload(*entry.timeline); !done && !was_deleted(entry.id.timeline)) return done;
   }
   return {};
+}
+
+bool Tenant::was_deleted(const TimelineId& id) {
+  const std::shared_lock lock(tree_mutex_);  // This waits for a deletion that has begun.
+  const Result<TimelineEntry> entry = find_entry(id);
+  return !entry && entry.error().code == ErrorCode::kNotFound && check_active();
 }
 
 Status Tenant::release_ownership(std::string_view successor) {

@@ -267,6 +267,8 @@ class Tenant {
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void sync_timelines_with_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
   Status finish_deletions();
+  // For a loop over timelines(), in which work on one of them has failed. The caller must not hold tree_mutex_.
+  bool was_deleted(const TimelineId& id);
   Status expire_wal(const Timeline& timeline);
   Status check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);

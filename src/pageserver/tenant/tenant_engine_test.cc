@@ -5,6 +5,8 @@
 
 #include <gtest/gtest.h>
 
+#include <future>
+
 #include "common/base/crc32c.h"
 #include "pageserver/layer/format/timeline_index.h"
 #include "pageserver/testing/fake_safekeeper.h"
@@ -343,6 +345,41 @@ TEST_F(Owners, AnUnavailableStoreStopsNeitherReadsNorIngest) {
   is_away_ = false;
   use(*a);
   EXPECT_EQ(fill_of(kRel, 0, later), 8);
+}
+
+TEST_F(Owners, AnUploadOfAllTimelinesPassesOverOneThatIsDeletedMeanwhile) {
+  const auto is_held = std::make_shared<std::atomic<bool>>(false),
+             is_waiting = std::make_shared<std::atomic<bool>>(false);
+  objects_->before = [=, root = to_string(root_id_.timeline)](auto operation, std::string_view key) {
+    if (operation == MemoryStore::Operation::kPut && key.contains(root) && *is_held) {
+      *is_waiting = true;
+      is_held->wait(true);
+    }
+    return Status();
+  };
+  const auto a = start("a");
+  use(*a);
+  const auto tenant = *a->tenant(tenant_);
+  NewTimeline branch = a_branch();
+  branch.id.bytes.fill(0xFF);  // It is uploaded after the root.
+  ASSERT_TRUE(a->create_timeline(tenant_, branch).has_value());
+  const auto fork = std::pair(next_start_, last_start_);
+  ingest(full_page(kRel, 0, 8));
+  std::tie(next_start_, last_start_) = fork;
+  timeline_ = *tenant->find(branch.id);
+  ASSERT_TRUE(timeline_->start_ingest().has_value());
+  ingest(full_page(kRel, 0, 9));
+
+  *is_held = true;
+  auto uploaded = std::async(std::launch::async, [&] { return tenant->upload(); });
+  EXPECT_TRUE(eventually([&] { return is_waiting->load(); }));
+  auto deleted = std::async(std::launch::async, [&] { return tenant->delete_timeline(branch.id); });
+  EXPECT_TRUE(eventually([&] { return timeline_->is_closed(); }));
+  *is_held = false;
+  is_held->notify_all();
+  EXPECT_TRUE(deleted.get().has_value());
+  const Status result = uploaded.get();
+  EXPECT_TRUE(result.has_value()) << result.error().message;
 }
 
 TEST_F(Owners, AnUnreadableIndexStopsAllHistoryExpiry) {
