@@ -39,8 +39,8 @@ Result<json> check_base(jobs::Job& job, state::Cluster& cluster, const MergeRequ
   HELIUM_ASSIGN(const Head head, live_head(job, now, target, log));
   Result<MergeBase> base = choose_merge_base(job, {source, plan.in_source}, head, target.login, request.choices);
   if (!base) {
-    // The plan lacks the source's rows without a record. They excuse the same rows of the target, as after a dump of
-    // another project was loaded.
+    // A row of helium.merges without a record stops the merge only if one side lacks it. The plan does not list such
+    // rows of the source. Reading them needs a compute, so that is done only now.
     HELIUM_ASSIGN(const Head with_rows, read_head(job, source, target.login));
     HELIUM_ASSIGN(base, choose_merge_base(job, with_rows, head, target.login, request.choices));
   }

@@ -34,7 +34,7 @@ Error refusal_for(const UnclearBase& unclear) {
   return {
       .code = kNotAllowed,
       .message = "the merge is refused, because " + unclear.reason,
-      .hint = fmt::format("{} With --accept unclear-base, Helium uses an older base, and may merge some changes again.",
+      .hint = fmt::format("{} With --accept unclear-base, Helium merges anyway, and may repeat some earlier changes.",
                           unclear.advice)};
 }
 
