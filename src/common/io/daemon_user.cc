@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <grp.h>
 #include <pwd.h>
+#include <sys/file.h>
 #include <sys/fsuid.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -85,8 +86,19 @@ Status give_tree(const Fd& file, const fs::path& name, const RunAs& user, const 
       fmt::format("The storage daemons run as '{}'. Use a file system on which that user can own files.", user.name));
 }
 
+// Takes an flock() on a directory that root still owns. Root's threads hold a shared lock while they work in it, and
+// give_dir() holds an exclusive one, because it would miss a file that root creates in a part that it has passed.
+// Returns no descriptor if the directory has another owner or cannot be locked.
+Fd lock_dir_of_root(const Fd& dir, int operation) {
+  if (struct stat status{}; ::fstat(dir.get(), &status) != 0 || status.st_uid != 0) return {};
+  Fd lock(::openat(dir.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (lock && TEMP_FAILURE_RETRY(::flock(lock.get(), operation)) != 0) return {};
+  return lock;
+}
+
 Status give_dir(const SharedDirGrant& dir, const RunAs& user) {
   HELIUM_ASSIGN(const Fd opened, open_file(dir.path, O_PATH | O_DIRECTORY));
+  const Fd lock = lock_dir_of_root(opened, LOCK_EX);
   return give_tree(opened, dir.path, user, dir.entries);
 }
 
@@ -208,6 +220,7 @@ SharedDir::SharedDir(const fs::path& dir) : path_(dir) {
     set_file_user(0, previous_gid_);
   }
   dir_ = open_granted(dir);
+  if (is_root && dir_) lock_ = lock_dir_of_root(dir_, LOCK_SH);
   struct stat status{};
   error_ = !dir_ || ::fstat(dir_.get(), &status) != 0 ? errno : S_ISDIR(status.st_mode) ? 0 : ENOTDIR;
   if (error_ != 0) return;
@@ -216,6 +229,7 @@ SharedDir::SharedDir(const fs::path& dir) : path_(dir) {
 }
 
 SharedDir::~SharedDir() {
+  if (lock_) ::flock(lock_.get(), LOCK_UN);  // A child that another thread has just forked shares the descriptor.
   if (::geteuid() == 0) set_file_user(previous_uid_, previous_gid_);
 }
 

@@ -57,8 +57,9 @@ void truncate_log_if_full();
 // While a SharedDir exists, the calling thread can use a directory of StorageGrants::shared_dirs through path().
 //
 // A thread of root then accesses all files as the directory's owner. The daemons can therefore read what it creates,
-// and a link that they have planted leads only where they could go themselves. The thread that creates the object must
-// also destroy it.
+// and a link that they have planted leads only where they could go themselves. If root owns the directory, as it does a
+// copy that it has made, a starting daemon and the object wait for each other, so the thread must not wait for a daemon
+// meanwhile. The thread that creates the object must also destroy it.
 class SharedDir {
  public:
   explicit SharedDir(const std::filesystem::path& dir);
@@ -72,6 +73,7 @@ class SharedDir {
 
  private:
   Fd dir_;
+  Fd lock_;
   int error_ = 0;
   std::filesystem::path path_;
   uid_t previous_uid_ = 0;
