@@ -492,8 +492,12 @@ class Cluster:
         return http(method, self.safekeeper_http + number - 1, path or self.timeline_path(), body)
 
     def wait_for_ingest(self, lsn, timeline_id=None, timeout=60):
-        wait_until(lambda: parse_lsn(self.timeline(timeline_id)["last_record_lsn"]) >= parse_lsn(lsn), timeout,
-                   f"ingest up to {lsn}")
+        """Waits until the pageserver has ingested the WAL up to `lsn`. Fails if it ingests nothing for `timeout` seconds."""
+        def ingested():
+            return self.timeline(timeline_id)["last_record_lsn"]
+
+        while parse_lsn(reached := ingested()) < parse_lsn(lsn):
+            wait_until(lambda: parse_lsn(ingested()) > parse_lsn(reached), timeout, f"ingest to advance from {reached} towards {lsn}")
 
     # --- logs
 
