@@ -209,7 +209,7 @@ Status Tenant::bring_shards_in_step(std::optional<TimelineId> next_promotion) {
     // The damage that a rebuild repairs may prevent an upload.
     if (const MutexLock lock(mutex_); being_rebuilt_.contains(entry.id.timeline)) continue;
     if (is_withheld(entry.id.timeline)) continue;
-    if (Status added = add_uploaded(entry); !added && !was_deleted(entry.id.timeline)) return added;
+    if (Status added = add_uploaded(entry); !added && !was_timeline_deleted(entry.id.timeline)) return added;
   }
   HELIUM_TRY(update_other_shards(Urgency::kAlways, next_promotion));
   std::erase_if(wanted, [&](const TimelineUpdate& each) { return !find_entry(each.description.id); });

@@ -30,6 +30,13 @@ void close_entry(const TimelineEntry& entry) {
   entry.receiver->stop();
 }
 
+Status flush_and_upload(const TimelineEntry& entry) {
+  if (!entry.timeline) return {};
+  HELIUM_TRY(entry.timeline->checkpoint());
+  auto& remote = entry.timeline->store()->remote();
+  return remote.uploaded_lsn() != entry.timeline->disk_consistent_lsn() ? remote.upload() : Status();
+}
+
 }  // namespace
 
 std::vector<HostPort> TimelineEntry::wal_sources(const std::vector<HostPort>& extra) const {
@@ -349,20 +356,12 @@ Status Tenant::check_all_in_store() const {
 
 Status Tenant::upload() {
   HELIUM_TRY(check_active());
-  const auto flush_and_upload = [](Timeline& timeline) -> Status {
-    HELIUM_TRY(timeline.checkpoint());
-    return timeline.store()->remote().uploaded_lsn() != timeline.disk_consistent_lsn()
-               ? timeline.store()->remote().upload()
-               : Status();
-  };
-  for (const TimelineEntry& entry : timelines()) {
-    if (!entry.timeline) continue;
-    if (Status done = flush_and_upload(*entry.timeline); !done && !was_deleted(entry.id.timeline)) return done;
-  }
+  for (const TimelineEntry& entry : timelines())
+    if (Status done = flush_and_upload(entry); !done && !was_timeline_deleted(entry.id.timeline)) return done;
   return {};
 }
 
-bool Tenant::was_deleted(const TimelineId& id) {
+bool Tenant::was_timeline_deleted(const TimelineId& id) {
   const std::shared_lock lock(tree_mutex_);  // This waits for a deletion that has begun.
   const Result<TimelineEntry> entry = find_entry(id);
   return !entry && entry.error().code == ErrorCode::kNotFound && check_active();
@@ -380,7 +379,7 @@ Status Tenant::release_ownership(std::string_view successor) {
   if (!ownership && (!keeps_data || ownership.error().code != ErrorCode::kFenced)) return ownership;
   if (keeps_data && ownership) {
     HELIUM_TRY(finish_deletions());
-    HELIUM_TRY(upload());
+    for (const TimelineEntry& entry : timelines()) HELIUM_TRY(flush_and_upload(entry));
   }
   if (keeps_data) HELIUM_TRY(check_all_in_store());
   close();

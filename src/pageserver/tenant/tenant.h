@@ -136,7 +136,7 @@ class Tenant {
   // If another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
   // Claim::kDeleted, nothing is uploaded, and a tenant that another pageserver owns causes kFenced.
   Status release_ownership(std::string_view successor);
-  // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
+  // Flushes and uploads all timelines, so that the next owner has little WAL to ingest. It may lock tree_mutex_.
   Status upload();
   // Returns kExists if the object store lacks a timeline, or has lost a layer that is on the local disk.
   Status check_all_in_store() const;
@@ -268,7 +268,7 @@ class Tenant {
   void sync_timelines_with_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
   Status finish_deletions();
   // For a loop over timelines(), in which work on one of them has failed. The caller must not hold tree_mutex_.
-  bool was_deleted(const TimelineId& id);
+  bool was_timeline_deleted(const TimelineId& id);
   Status expire_wal(const Timeline& timeline);
   Status check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);

@@ -347,6 +347,26 @@ TEST_F(Owners, AnUnavailableStoreStopsNeitherReadsNorIngest) {
   EXPECT_EQ(fill_of(kRel, 0, later), 8);
 }
 
+TEST_F(Owners, ADetachReportsAFailedUploadAndCanBeRepeated) {
+  const auto is_full = std::make_shared<std::atomic<bool>>(false);
+  objects_->before = [=](auto operation, std::string_view) -> Status {
+    if (operation == MemoryStore::Operation::kPut && *is_full) return fail(ErrorCode::kIo, "the store is full");
+    return {};
+  };
+  const auto a = start("a");
+  use(*a);
+  *is_full = true;
+  const Lsn later = ingest(full_page(kRel, 0, 8));
+  const Status refused = a->detach_tenant(tenant_);
+  ASSERT_FALSE(refused.has_value());
+  EXPECT_TRUE(refused.error().message.contains("the store is full")) << refused.error().message;
+  *is_full = false;
+  ASSERT_TRUE(a->detach_tenant(tenant_).has_value());
+  ASSERT_TRUE(a->attach_tenant(tenant_).has_value());
+  use(*a);
+  EXPECT_EQ(fill_of(kRel, 0, later), 8);
+}
+
 TEST_F(Owners, AnUploadOfAllTimelinesPassesOverOneThatIsDeletedMeanwhile) {
   const auto is_held = std::make_shared<std::atomic<bool>>(false),
              is_waiting = std::make_shared<std::atomic<bool>>(false);
