@@ -254,15 +254,21 @@ std::set<std::string> find_lost_merges(const RecordsById& records, const std::se
     if (!records.contains(row.request_id) && !removed.contains(row.request_id) && row.request_id.size() <= kIdBytesMax)
       lost.insert(row.request_id);
   for (const MergeRecord* each : ancestry.merges()) {
-    // The record of a renamed database only seems lost, until it is removed.
-    auto brought = each->lost | std::views::filter([&](const std::string& id) { return !removed.contains(id); });
     // A partial merge has brought an unknown part of them, so it counts as a loss of its own.
     if (each->origin.empty())
-      lost.insert_range(brought);
-    else if (!brought.empty())
+      lost.insert_range(each->lost);
+    else if (!each->lost.empty())
       lost.insert(each->request_id);
   }
   return lost;
+}
+
+// Returns the id of a missing record, for an element of find_lost_merges() that may be a partial merge.
+std::string find_missing_record(const RecordsById& records, std::string id) {
+  // The limit is needed because a forged row can make a record list itself.
+  for (size_t i = 0; i < records.size() && records.contains(id) && !records.at(id).lost.empty(); ++i)
+    id = *records.at(id).lost.begin();
+  return id;
 }
 
 // Returns some elements of `own` that `other` lacks. Any one of them stops a merge, so a record needs only a few.
@@ -333,12 +339,14 @@ Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
 }
 
 MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored,
-                            const std::set<std::string>& removed, Head source, Head target) {
+                            std::set<std::string> removed, Head source, Head target) {
   for (Head* head : {&source, &target}) remove_forged_rows(tenant, stored, *head);
   RecordsById records;
   for (MergeRecord record : stored) {
     if (const state::TimelineConfig* snapshot = find_snapshot(tenant, record))
       record.merged = lineage_of(tenant, {tenant.id, snapshot->id, snapshot->start_lsn});
+    // A record for another name of the database counts as lost too. Once a merge has passed that on, it stays so.
+    for (const std::string& id : record.lost) removed.erase(id);
     records.emplace(std::string(record.request_id), std::move(record));
   }
   const Lineage source_lineage = lineage_of(tenant, source.state), target_lineage = lineage_of(tenant, target.state);
@@ -383,8 +391,14 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     }
   }
   // Nothing tells what the source of a lost record had, so no base is clear unless both sides have that merge.
-  const std::set<std::string> source_lost = find_lost_merges(records, removed, source, of_source),
-                              target_lost = find_lost_merges(records, removed, target, of_target);
+  std::set<std::string> source_lost = find_lost_merges(records, removed, source, of_source),
+                        target_lost = find_lost_merges(records, removed, target, of_target);
+  // A side with the whole source of a partial merge has the lost merges themselves, so those are compared instead.
+  for (const auto& [id, record] : records) {
+    if (record.origin.empty() || !(of_source.has(record.origin[0]) || of_target.has(record.origin[0]))) continue;
+    source_lost.erase(id);
+    target_lost.erase(id);
+  }
   bases.fork.lost_in_source = sample_difference(source_lost, target_lost);
   std::set<std::string> lost_in_one = sample_difference(target_lost, source_lost);
   lost_in_one.insert_range(bases.fork.lost_in_source);
@@ -392,7 +406,7 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     each.base.lost_in_source = bases.fork.lost_in_source;
     std::string& unrecorded = each.base.unrecorded_request_id;
     unrecorded = !lost_in_one.empty()
-                     ? *lost_in_one.begin()
+                     ? find_missing_record(records, *lost_in_one.begin())
                      : find_unrecorded_merge(tenant, records, each.ancestry, target, source, of_source);
     if (unrecorded.empty())
       unrecorded = find_unrecorded_merge(tenant, records, each.ancestry, source, target, of_target);

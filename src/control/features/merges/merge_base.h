@@ -121,7 +121,7 @@ struct MergeBases {
 // `records` are those of one database, and `removed` has the request ids of the records that plan_retention() has found
 // obsolete. The two states must have a fork.
 MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
-                            const std::set<std::string>& removed, Head source, Head target);
+                            std::set<std::string> removed, Head source, Head target);
 
 // Says why a merge from the first of the lowest bases could repeat changes, and what the user can do instead.
 struct UnclearBase {

@@ -1,8 +1,9 @@
 // Goal: no history of branches makes a merge repeat or lose a change.
 // Method: random writes, merges, restores, promotions and deletions run on a model in which the content of a state is a
-// set of changes. The model keeps every timeline as it was created. A base that is not refused must have exactly the
-// changes that both sides have. Planted bugs show that the model notices a wrong base. HELIUM_MERGE_SEEDS sets the
-// number of histories.
+// set of changes. Some histories also lose records or rename the database. The model keeps every timeline as it was
+// created. A base that is not refused must have exactly the changes that both sides have, and sides with the same rows
+// must not be refused for a missing record. Planted bugs show that the model notices a wrong base. HELIUM_MERGE_SEEDS
+// sets the number of histories.
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -30,15 +31,18 @@ enum class GraphBug {
 
 class MergeModel {
  public:
-  MergeModel(uint64_t seed, GraphBug bug) : random_(seed), bug_(bug), loses_records_(seed % 4 == 0) {
+  MergeModel(uint64_t seed, GraphBug bug)
+      : random_(seed), bug_(bug), loses_records_(seed % 4 == 0), renames_(seed % 4 == 1) {
     add_timeline(std::nullopt, "br-");
   }
 
-  // Returns the steps up to the first wrong base, or an empty string.
+  // Returns the steps up to the first wrong base or needless refusal, or an empty string.
   std::string run() {
     for (int step = 0; step < 40; ++step) {
       const size_t kind = pick(20);
-      if (kind < 5)
+      if (kind < 2 && renames_)
+        rename_database(pick_branch());
+      else if (kind < 5)
         write(pick_branch());
       else if (kind < 8)
         add_timeline(pick_state(), "br-");
@@ -62,6 +66,7 @@ class MergeModel {
   struct Content {
     Changes changes{};
     std::vector<MergeRow> rows{};
+    std::string database = "a";
   };
 
   size_t pick(size_t count) { return random_() % count; }
@@ -110,6 +115,11 @@ class MergeModel {
     commit(id).changes.insert(++last_change_);
     steps_ += fmt::format("write {} to {}@{}\n", last_change_, number_of(id), end_of(id).lsn.bytes());
   }
+  void rename_database(const TimelineId& id) {
+    std::string& name = commit(id).database;
+    name = name == "a" ? "b" : "a";
+    steps_ += fmt::format("rename the database to {} at {}@{}\n", name, number_of(id), end_of(id).lsn.bytes());
+  }
   // The old timeline becomes a backup branch.
   void restore(const TimelineId& id) {
     const TimelineId restored = add_timeline(pick_state(), "br-");
@@ -137,10 +147,16 @@ class MergeModel {
     steps_ += fmt::format("promote {}\n", number_of(id));
   }
 
+  std::vector<MergeRecord> records_for(const jobs::State& state) const {
+    const auto is_of_database = [&](const MergeRecord& each) { return each.database == content_of(state).database; };
+    return records_ | std::views::filter(is_of_database) | std::ranges::to<std::vector>();
+  }
+
   Head read_head(const TimelineId& id) const {
     Head head{end_of(id), {}, content_of(end_of(id)).rows};
+    const std::vector<MergeRecord> records = records_for(head.state);
     for (const MergeRow& row : head.rows)
-      if (std::ranges::contains(records_, row.request_id, &MergeRecord::request_id))
+      if (std::ranges::contains(records, row.request_id, &MergeRecord::request_id))
         head.contained.insert(row.request_id);
     if (bug_ == GraphBug::kRowsAreIgnored) head.rows.clear();
     return head;
@@ -153,22 +169,31 @@ class MergeModel {
     return shared;
   }
 
-  std::optional<MergeBase> choose_base(const Head& source, const Head& target) const {
-    if (!jobs::find_fork(tenant_, source.state, target.state)) return std::nullopt;
-    MergeBases bases = find_merge_bases(tenant_, records_, removed_, source, target);
+  std::optional<MergeBase> choose_base(MergeBases bases, const Head& source, const Head& target) const {
     MergeBase& base = bases.lowest.at(0);
-    // A user accepts the loss of a record after checking that the base is right.
-    if (loses_records_ && tenant_.find_timeline(base.state.timeline) &&
-        content_of(base.state).changes == shared_changes(source, target))
+    if (tenant_.find_timeline(base.state.timeline) == nullptr) return std::nullopt;
+    const Content& content = content_of(base.state);
+    // A user accepts a missing record after checking that the base is right.
+    if ((loses_records_ || renames_) && content.changes == shared_changes(source, target))
       base.unrecorded_request_id.clear();
-    if (find_unclear_base(bases) || tenant_.find_timeline(base.state.timeline) == nullptr) return std::nullopt;
+    if (find_unclear_base(bases) || content.database != content_of(target.state).database) return std::nullopt;
     return base;
   }
 
-  // Returns false if the base is wrong.
+  // Returns false if the base is wrong, or if the merge is refused needlessly.
   bool merge(const TimelineId& from, const TimelineId& to, bool is_partial) {
     const Head source = read_head(from), target = read_head(to);
-    const std::optional<MergeBase> base = from == to ? std::nullopt : choose_base(source, target);
+    const std::string database = content_of(target.state).database;
+    if (from == to || content_of(source.state).database != database ||
+        !jobs::find_fork(tenant_, source.state, target.state))
+      return true;
+    const MergeBases bases = find_merge_bases(tenant_, records_for(target.state), removed_, source, target);
+    if (const std::string& id = bases.lowest.at(0).unrecorded_request_id;
+        !id.empty() && std::ranges::equal(source.rows, target.rows, {}, &MergeRow::request_id, &MergeRow::request_id)) {
+      steps_ += fmt::format("refuse to merge {} into {} because of {}\n", number_of(from), number_of(to), id);
+      return false;
+    }
+    const std::optional<MergeBase> base = choose_base(bases, source, target);
     if (!base) return true;
     const std::string request_id = fmt::format("mr-{}", ++last_merge_);
     steps_ += fmt::format("{}: merge {}{} into {} from {}@{}\n", request_id, is_partial ? "a part of " : "",
@@ -182,6 +207,7 @@ class MergeModel {
     MergeRecord record{.request_id = request_id,
                        .source_branch_id = tenant_.find_timeline(from)->branch.id,
                        .target_branch_id = tenant_.find_timeline(to)->branch.id,
+                       .database = database,
                        .target_timeline = to,
                        .target_lsn = target.state.lsn,
                        .merged_at = last_merge_,
@@ -233,7 +259,7 @@ class MergeModel {
 
   std::mt19937_64 random_;
   const GraphBug bug_;
-  const bool loses_records_;
+  const bool loses_records_, renames_;
   state::TenantConfig tenant_;
   std::vector<MergeRecord> records_;
   std::set<std::string> removed_;

@@ -269,7 +269,9 @@ TEST_F(MergeGraph, OnlyAWholeMergePassesALostMergeOn) {
   merge("a", main_, 200, dev_).lost = {"lost"};
   EXPECT_EQ(unrecorded(main, dev), "");
   EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev), "lost");
-  EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev, /*removed=*/{"lost"}), "");
+  // The record was for another name of the database, and has been removed since.
+  EXPECT_EQ(unrecorded(main, dev, /*removed=*/{"lost"}), "");
+  EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev, /*removed=*/{"lost"}), "lost");
 
   for (size_t i = 0; i < kRecordsPerPair; ++i) merge(std::to_string(i), main_, 200, dev_);
   EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
@@ -278,6 +280,15 @@ TEST_F(MergeGraph, OnlyAWholeMergePassesALostMergeOn) {
   merge_part("a", main_, 200, dev_);
   records_.back().lost = {"lost"};
   EXPECT_EQ(unrecorded(main, dev), "lost");
+  EXPECT_EQ(unrecorded({at(other, 1000), {}}, dev), "lost");
+  // The partial merge has not changed its source.
+  EXPECT_EQ(unrecorded({at(add(main_, 160), 1000), {}, {lost}}, main), "");
+  EXPECT_EQ(unrecorded(dev, main), "lost");
+  EXPECT_EQ(find_merge_bases(tenant_, records_, {}, dev, main).lowest.at(0).lost_in_source, Ids());
+
+  merge_part("b", dev_, 300, other);
+  records_.back().lost = {"a"};
+  EXPECT_EQ(unrecorded({at(add(main_, 100), 1000), {}}, {at(other, 1000), {"b"}}), "lost");
 }
 
 TEST_F(MergeGraph, ARowWithoutARecordDoesNotMoveTheBase) {
