@@ -11,6 +11,7 @@
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <list>
 
 #include "common/base/testing/eventually.h"
 #include "common/base/threads/thread.h"
@@ -145,14 +146,20 @@ TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
   Client client(server_->port(), id_, 0);
   client.expect<wire::HelloAck>();
   client.send(encode(wire::BootstrapFilesRequest{1, lsn, {}}));
+  // All parts are read before they are joined. Joining can take over ten seconds on an emulator, and the server's TCP
+  // timeout ends a connection whose client reads nothing for that long.
+  std::vector<wire::ReplyPart> parts;
+  std::list<std::string> contents;
+  while (parts.empty() || !parts.back().last) {
+    const auto message = client.receive();
+    ASSERT_TRUE(message.has_value()) << message.error().message;
+    wire::ReplyPart& part = parts.emplace_back(std::get<wire::ReplyPart>(*message));
+    part.bytes = as_bytes(contents.emplace_back(as_text(part.bytes)));
+  }
   wire::ReplyAssembler assembler;
   std::optional<ServerMessage> whole;
-  while (!whole) {
-    auto part = client.receive();
-    ASSERT_TRUE(part.has_value()) << part.error().message;
-    whole = assembler.add(std::move(*part)).value();
-  }
-  const wire::BootstrapPiece& file = std::get<wire::BootstrapFilesReply>(*whole).pieces.at(0);
+  for (const wire::ReplyPart& part : parts) whole = assembler.add(part).value();
+  const wire::BootstrapPiece& file = std::get<wire::BootstrapFilesReply>(whole.value()).pieces.at(0);
   EXPECT_EQ(file.path, "pg_twophase/000003EA");
   EXPECT_EQ(file.content.size(), state.size() + 4);  // The file adds a CRC.
 }
