@@ -303,6 +303,30 @@ def test_a_merge_is_not_repeated_if_a_restore_of_the_cluster_has_lost_its_record
 
 
 @LONG
+def test_a_merge_is_not_repeated_after_its_changes_have_passed_through_a_renamed_database(api):
+    def rename(branch, old, new):
+        api("PATCH", f"{branch.path}/databases/{old}", {"database": {"name": new}})
+
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source, first = target.child(), target.child()
+    source.sql("INSERT INTO event VALUES (1)")
+    rename(first, "neondb", "renamed")
+    second = first.child()
+    rename(first, "renamed", "neondb")
+    merge_all(source, first)
+    rename(first, "neondb", "renamed")
+    merge_all(first, second, database_name="renamed", accept=["unclear_base"])
+    rename(second, "renamed", "neondb")
+    merge_all(second, target, accept=["unclear_base"])
+    assert rows(target, EVENTS) == [(1,)]
+
+    api("DELETE", second.path + "?hard_delete=true")  # The record of the merge into it is removed.
+    wait_for_clean_up(target, snapshots=1)
+    open_merge(source, target).expect("failed", "is for another name of the database")
+
+
+@LONG
 def test_rows_of_merges_without_records_that_are_harmless_stop_nothing(api):
     target = api.project()
     target.sql("CREATE TABLE event (n int)")
