@@ -9,7 +9,8 @@
 namespace helium::api {
 
 void Input::reject(std::string_view problem, std::string hint) const {
-  reject_request(kInvalidRequest, fmt::format("{} {}", path_, problem), std::move(hint));
+  const std::string subject = path_.empty() ? "the request body" : path_;
+  reject_request(kInvalidRequest, fmt::format("{} {}", subject, problem), std::move(hint));
 }
 
 Input Input::operator[](const std::string& field) const {

@@ -32,6 +32,8 @@ TEST(Input, AnErrorNamesThePathOfTheField) {
   EXPECT_THAT(rejection_of([&] { endpoints.items(2)[1]["type"].text(); }), StartsWith("400 branch.endpoints[1].type "));
   EXPECT_EQ(rejection_of([&] { endpoints["type"]; }), "400 branch.endpoints must be an object");
   EXPECT_EQ(rejection_of([&] { endpoints.items(1); }), "400 branch.endpoints must be an array of at most 1 items");
+  EXPECT_EQ(rejection_of([&] { body.input().check_known_fields({"a", "b"}); }),
+            "400 the request body may have only these fields: a, b");
 }
 
 TEST(Input, QueryParametersAreConvertedFromStrings) {
